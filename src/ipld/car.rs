@@ -7,6 +7,7 @@ use cluster_types::{Block, Cid};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 
+use super::Error::Invalid as InvalidHeader;
 use super::hash::verify;
 use super::names::{IDENTITY, MIN_DIGEST_BYTES};
 use super::read::compute;
@@ -46,8 +47,8 @@ pub enum Error {
     NotSupported(String),
 }
 
-fn invalid(text: impl Into<String>) -> Error {
-    Error::Invalid(text.into())
+fn invalid(cause: impl std::fmt::Display) -> Error {
+    Error::Invalid(cause.to_string())
 }
 
 /// Encodes a CARv1 header with the given roots, without its length prefix.
@@ -166,9 +167,9 @@ impl<'a> Sections<'a> {
             header = self.header().await?;
         }
 
+        // A header may have 32 MiB, which takes too long for an async thread.
         let header = compute(header.len(), move || Ok(read_header(&header))).await;
-        let header =
-            header.map_err(|cause| Error::Input(api::Error::internal(cause.to_string())))?;
+        let header = header.map_err(|cause| Error::Input(api::Error::internal(cause)))?;
         let header = header.map_err(|error| invalid(format!("invalid header: {error}")))?;
 
         if header.version != 1 {
@@ -325,9 +326,9 @@ struct Header {
 }
 
 /// Decodes a CARv1 header, which is a CBOR map with the keys `roots` and `version`.
-fn read_header(bytes: &[u8]) -> Result<Header, String> {
+fn read_header(bytes: &[u8]) -> Result<Header, crate::Error> {
     if bytes.is_empty() {
-        return Err("EOF".into());
+        return Err(InvalidHeader("EOF"));
     }
 
     let mut header = Header::default();
@@ -342,24 +343,25 @@ fn read_header(bytes: &[u8]) -> Result<Header, String> {
     Ok(header)
 }
 
-fn read_version(encoded: &[u8]) -> Result<u64, String> {
+fn read_version(encoded: &[u8]) -> Result<u64, crate::Error> {
     let Value::Int(version) = cbor::decode(encoded, true)? else {
-        return Err("the version is a number".into());
+        return Err(InvalidHeader("the version is a number"));
     };
-    u64::try_from(version).map_err(|_| format!("the version is {version}"))
+    // The decoder has refused the numbers below `i64::MIN`.
+    u64::try_from(version).map_err(|_| crate::Error::CarVersion(version as i64))
 }
 
-fn read_roots(encoded: &[u8]) -> Result<Vec<Cid>, String> {
+fn read_roots(encoded: &[u8]) -> Result<Vec<Cid>, crate::Error> {
     let items = match cbor::decode(encoded, true)? {
         Value::List(items) => items,
         // Go encodes a nil slice in this way.
         Value::Null => Vec::new(),
-        _ => return Err("roots are a list".into()),
+        _ => return Err(InvalidHeader("roots are a list")),
     };
 
     let roots = items.into_iter().map(|item| match item {
         Value::Link(root) => Ok(*root),
-        _ => Err("roots are links".into()),
+        _ => Err(InvalidHeader("roots are links")),
     });
     roots.collect()
 }

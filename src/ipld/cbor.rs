@@ -3,11 +3,10 @@
 //! indefinite, and only byte strings heed their tag.
 
 use super::sink::{MapBuilder, Sink};
-use super::{MAX_DEPTH, Value, sorted};
+use super::{Error, MAX_DEPTH, Value, sorted};
 
 /// The CBOR tag that marks an IPLD link.
 pub(crate) const LINK_TAG: u64 = 42;
-const EOF: &str = "unexpected EOF";
 
 /// The major types of CBOR.
 const UNSIGNED: u8 = 0;
@@ -30,7 +29,7 @@ pub(super) struct Rules {
 
 /// Decodes a CBOR block. A byte string with tag 42 is decoded as a link if `links` is set, and is
 /// an error otherwise.
-pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
+pub fn decode(bytes: &[u8], links: bool) -> Result<Value, Error> {
     let rules = Rules {
         has_links: links,
         is_strict: true,
@@ -39,23 +38,25 @@ pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
 }
 
 /// Decodes a CBOR block into a sink, which collects either its values or only its links.
-pub(super) fn read(bytes: &[u8], rules: Rules, sink: Sink<'_>) -> Result<Value, String> {
+pub(super) fn read(bytes: &[u8], rules: Rules, sink: Sink<'_>) -> Result<Value, Error> {
     let mut reader = Reader { bytes, rules, sink };
     let value = reader.item(0)?;
     expect_end(reader.bytes)?;
     Ok(value)
 }
 
-fn expect_end(rest: &[u8]) -> Result<(), String> {
+fn expect_end(rest: &[u8]) -> Result<(), Error> {
     if rest.is_empty() {
         Ok(())
     } else {
-        Err("unexpected content after end of cbor object".into())
+        Err(Error::Invalid(
+            "unexpected content after end of cbor object",
+        ))
     }
 }
 
 /// Validates a DAG-CBOR block without building its values.
-pub fn check(block: &[u8]) -> Result<(), String> {
+pub fn check(block: &[u8]) -> Result<(), Error> {
     let rules = Rules {
         has_links: true,
         is_strict: true,
@@ -67,8 +68,8 @@ pub fn check(block: &[u8]) -> Result<(), String> {
 /// allowed.
 pub(crate) fn each_entry(
     bytes: &[u8],
-    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
-) -> Result<(), String> {
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
+) -> Result<(), Error> {
     let mut ignore = |_| Ok(());
     let rules = Rules {
         has_links: true,
@@ -81,9 +82,10 @@ pub(crate) fn each_entry(
     };
 
     let (MAP, _, n_entries) = head(&mut reader.bytes)? else {
+        // A fault of the CBOR itself is reported first.
         reader.bytes = bytes;
         reader.item(0)?;
-        return Err("it is no map".into());
+        return Err(Error::Invalid("it is no map"));
     };
 
     let mut at = 0;
@@ -97,9 +99,9 @@ pub(crate) fn each_entry(
     Ok(())
 }
 
-fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], String> {
-    let len = usize::try_from(len).map_err(|_| EOF)?;
-    let (prefix, rest) = bytes.split_at_checked(len).ok_or(EOF)?;
+fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], Error> {
+    let len = usize::try_from(len).map_err(|_| Error::Eof)?;
+    let (prefix, rest) = bytes.split_at_checked(len).ok_or(Error::Eof)?;
     *bytes = rest;
     Ok(prefix)
 }
@@ -111,7 +113,7 @@ const BREAK: u8 = 0xff;
 /// information 31 means an indefinite length, and its argument is `u64::MAX`.
 type Head = (u8, u8, u64);
 
-fn head(bytes: &mut &[u8]) -> Result<Head, String> {
+fn head(bytes: &mut &[u8]) -> Result<Head, Error> {
     let first = take(bytes, 1)?[0];
     let major = first >> 5;
     let short = first & 31;
@@ -122,31 +124,31 @@ fn head(bytes: &mut &[u8]) -> Result<Head, String> {
             .iter()
             .fold(0, |value, byte| value << 8 | u64::from(*byte)),
         31 if matches!(major, BYTES..=MAP) => u64::MAX,
-        _ => return Err(format!("Invalid majorByte: {first:#x}")),
+        _ => return Err(Error::InvalidByte("Invalid majorByte", first)),
     };
 
     // No input has that many items, and the length must not be mistaken for an indefinite one.
     if matches!(major, BYTES..=MAP) && short != 31 && argument == u64::MAX {
-        return Err(EOF.into());
+        return Err(Error::Eof);
     }
     Ok((major, short, argument))
 }
 
 /// Whether a container of `n` items has an item at index `at`. For an indefinite length, consumes
 /// the break code.
-fn has_next(bytes: &mut &[u8], at: u64, n: u64) -> Result<bool, String> {
+fn has_next(bytes: &mut &[u8], at: u64, n: u64) -> Result<bool, Error> {
     if n != u64::MAX {
         return Ok(at < n);
     }
     match bytes.first() {
-        None => Err(EOF.into()),
+        None => Err(Error::Eof),
         Some(&BREAK) => take(bytes, 1).map(|_| false),
         Some(_) => Ok(true),
     }
 }
 
 /// Reads a byte string or text string, joining its chunks if its length is indefinite.
-fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
+fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, Error> {
     if len != u64::MAX {
         return Ok(take(bytes, len)?.to_vec());
     }
@@ -157,7 +159,11 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
             (found, short, len) if found == major && short != 31 => {
                 full.extend_from_slice(take(bytes, len)?);
             }
-            _ => return Err("a string in pieces has pieces of another kind".into()),
+            _ => {
+                return Err(Error::Invalid(
+                    "a string in pieces has pieces of another kind",
+                ));
+            }
         }
     }
     Ok(full)
@@ -172,9 +178,9 @@ struct Reader<'a, 's> {
 impl Reader<'_, '_> {
     /// Reads one item. Only this function, `list` and `map` recurse, and their stack frames must
     /// stay small.
-    fn item(&mut self, depth: usize) -> Result<Value, String> {
+    fn item(&mut self, depth: usize) -> Result<Value, Error> {
         match self.tagged_head()? {
-            (_, (LIST | MAP, ..)) if depth == MAX_DEPTH => Err(too_deep()),
+            (_, (LIST | MAP, ..)) if depth == MAX_DEPTH => Err(Error::TooDeep("CBOR")),
             (_, (LIST, _, len)) => self.list(len, depth + 1),
             (_, (MAP, _, len)) => self.map(len, depth + 1),
             (tag, head) => self.scalar(tag, head),
@@ -182,12 +188,14 @@ impl Reader<'_, '_> {
     }
 
     /// Reads the tag of an item, if it has one, and its head.
-    fn tagged_head(&mut self) -> Result<(Option<u64>, Head), String> {
+    fn tagged_head(&mut self) -> Result<(Option<u64>, Head), Error> {
         let mut tag = None;
         loop {
             match head(&mut self.bytes)? {
                 (TAG, ..) if tag.is_some() && self.rules.is_strict => {
-                    return Err("unsupported multiple tags on a single data item".into());
+                    return Err(Error::Invalid(
+                        "unsupported multiple tags on a single data item",
+                    ));
                 }
                 (TAG, _, number) => tag = Some(number),
                 head => return Ok((tag, head)),
@@ -195,8 +203,10 @@ impl Reader<'_, '_> {
         }
     }
 
-    fn list(&mut self, len: u64, depth: usize) -> Result<Value, String> {
+    fn list(&mut self, len: u64, depth: usize) -> Result<Value, Error> {
+        // The declared length is untrusted, so no memory is reserved for it.
         let mut items = Vec::new();
+        // A sink for links discards the items, so they are counted separately.
         let mut n_items = 0;
         while has_next(&mut self.bytes, n_items, len)? {
             self.item(depth)
@@ -208,7 +218,7 @@ impl Reader<'_, '_> {
         Ok(Value::List(items))
     }
 
-    fn map(&mut self, len: u64, depth: usize) -> Result<Value, String> {
+    fn map(&mut self, len: u64, depth: usize) -> Result<Value, Error> {
         let mut map = MapBuilder::default();
         while has_next(&mut self.bytes, map.n_entries() as u64, len)? {
             let key = self.key()?;
@@ -218,18 +228,14 @@ impl Reader<'_, '_> {
         map.finish().map(Value::Map)
     }
 
-    fn key(&mut self) -> Result<Vec<u8>, String> {
+    fn key(&mut self) -> Result<Vec<u8>, Error> {
         let (_, (TEXT, _, len)) = self.tagged_head()? else {
-            return Err("keys of maps are texts".into());
+            return Err(Error::Invalid("keys of maps are texts"));
         };
         string(&mut self.bytes, TEXT, len)
     }
 
-    fn scalar(
-        &mut self,
-        tag: Option<u64>,
-        (major, short, argument): Head,
-    ) -> Result<Value, String> {
+    fn scalar(&mut self, tag: Option<u64>, (major, short, argument): Head) -> Result<Value, Error> {
         let Rules {
             has_links,
             is_strict,
@@ -239,12 +245,14 @@ impl Reader<'_, '_> {
             (UNSIGNED, _) => Value::Int(i128::from(argument)),
             // The message is refmt's, with its spelling.
             (NEGATIVE, _) if is_strict && i64::try_from(argument).is_err() => {
-                return Err("cbor: negative integer out of rage of int64 type".into());
+                return Err(Error::Invalid(
+                    "cbor: negative integer out of rage of int64 type",
+                ));
             }
             (NEGATIVE, _) => Value::Int(-1 - i128::from(argument)),
             (BYTES, Some(LINK_TAG)) if has_links => self.link(argument)?,
             (BYTES, Some(tag)) if is_strict || tag == LINK_TAG => {
-                return Err(format!("unhandled cbor tag {tag}"));
+                return Err(Error::CborTag(tag));
             }
             (BYTES, _) => Value::Bytes(string(&mut self.bytes, major, argument)?),
             (TEXT, _) => Value::Text(string(&mut self.bytes, major, argument)?),
@@ -256,29 +264,28 @@ impl Reader<'_, '_> {
                 25 => Value::Float(half(argument as u16)),
                 26 => Value::Float(f64::from(f32::from_bits(argument as u32))),
                 27 => Value::Float(f64::from_bits(argument)),
-                other => return Err(format!("unknown simple value {other} in CBOR")),
+                other => return Err(Error::CborSimpleValue(other)),
             },
         })
     }
 
-    fn link(&mut self, len: u64) -> Result<Value, String> {
+    fn link(&mut self, len: u64) -> Result<Value, Error> {
         let bytes = string(&mut self.bytes, BYTES, len)?;
+        // The 0 is the multibase prefix of binary data.
         let [0, bytes @ ..] = &bytes[..] else {
-            return Err("invalid multibase on IPLD link".into());
+            return Err(Error::Invalid("invalid multibase on IPLD link"));
         };
 
         let (cid, long) = super::inline::read(bytes)?;
         if self.rules.is_strict
             && long.as_ref().map_or(cid.encoded_len(), |long| long.len()) < bytes.len()
         {
-            return Err("invalid cid: trailing bytes in data buffer passed to cid Cast".into());
+            return Err(Error::Invalid(
+                "invalid cid: trailing bytes in data buffer passed to cid Cast",
+            ));
         }
         self.sink.link(cid, long)
     }
-}
-
-fn too_deep() -> String {
-    format!("CBOR is nested more than {MAX_DEPTH} levels deep")
 }
 
 /// Decodes an IEEE 754 half-precision float.
@@ -302,8 +309,8 @@ pub fn encode(value: &Value) -> Vec<u8> {
 }
 
 /// Encodes a value as plain CBOR, which has no links and keeps the order of map entries.
-pub(super) fn encode_plain(value: &Value) -> Result<Vec<u8>, String> {
-    value.each_link(&mut |_| Err("cannot Marshal ipld links to CBOR".into()))?;
+pub(super) fn encode_plain(value: &Value) -> Result<Vec<u8>, Error> {
+    value.each_link(&mut |_| Err(Error::Invalid("cannot Marshal ipld links to CBOR")))?;
     let mut out = Vec::new();
     put(&mut out, value, false);
     Ok(out)
@@ -421,8 +428,8 @@ mod tests {
 
     #[test]
     fn invalid_blocks_fail_with_specific_errors() {
-        let error = |block: &[u8]| decode(block, true).unwrap_err();
-        assert_eq!(error(&[]), EOF);
+        let error = |block: &[u8]| decode(block, true).unwrap_err().to_string();
+        assert_eq!(error(&[]), "unexpected EOF");
         assert_eq!(
             error(&[0x01, 0x02]),
             "unexpected content after end of cbor object"
@@ -431,15 +438,17 @@ mod tests {
             error(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]),
             "cannot repeat map key \"a\""
         );
-        assert_eq!(error(&[0x9f, 0x01]), EOF);
+        assert_eq!(error(&[0x9f, 0x01]), "unexpected EOF");
         assert_eq!(error(&[0x1f]), "Invalid majorByte: 0x1f");
         assert_eq!(
-            decode(&[0xd8, 0x2a, 0x41, 0x00], false).unwrap_err(),
+            decode(&[0xd8, 0x2a, 0x41, 0x00], false)
+                .unwrap_err()
+                .to_string(),
             "unhandled cbor tag 42"
         );
         assert_eq!(
             error(&[0x7b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
-            EOF
+            "unexpected EOF"
         );
         assert_eq!(
             error(&vec![0x81; 1 << 20]),
@@ -449,6 +458,6 @@ mod tests {
             error(&[0xd8, 0x2a, 0x41, 0x01]),
             "invalid multibase on IPLD link"
         );
-        assert_eq!(check(&[0x9a, 255, 255, 255, 255]).unwrap_err(), EOF);
+        assert_eq!(check(&[0x9a, 255, 255, 255, 255]).unwrap_err(), Error::Eof);
     }
 }

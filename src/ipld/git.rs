@@ -4,57 +4,57 @@
 use cluster_types::Cid;
 use multihash::Multihash;
 
+use super::error::shown;
 use super::sink::check_count;
-use super::{GIT_RAW, Value};
+use super::{Error, GIT_RAW, Value};
 
 const SHA1: u64 = 0x11;
-const EOF: &str = "unexpected EOF";
 
 /// Decodes a Git blob, tree, commit or tag.
-pub(super) fn decode(block: &[u8]) -> Result<Value, String> {
+pub(super) fn decode(block: &[u8]) -> Result<Value, Error> {
     let (kind, rest) = split(block, b' ')?;
     let (length, body) = split(rest, 0)?;
     let length = std::str::from_utf8(length)
         .ok()
         .and_then(|text| text.parse::<usize>().ok());
-    let length = length.ok_or("the length of a git object is no number")?;
+    let length = length.ok_or(Error::Invalid("the length of a git object is no number"))?;
 
     match kind {
-        b"blob" if body.len() < length => Err(EOF.into()),
+        b"blob" if body.len() < length => Err(Error::Eof),
         b"blob" => Ok(Value::Bytes(
             block[..block.len() - (body.len() - length)].to_vec(),
         )),
         b"tree" => tree(body),
         b"commit" => commit(body),
         b"tag" => tag(body),
-        other => Err(format!(
-            "unrecognized object type: {:?}",
-            String::from_utf8_lossy(other)
-        )),
+        other => Err(Error::GitType(shown(other))),
     }
 }
 
 /// Splits `bytes` at the first occurrence of the delimiter `at`, which is dropped.
-fn split(bytes: &[u8], at: u8) -> Result<(&[u8], &[u8]), String> {
-    let end = bytes.iter().position(|byte| *byte == at).ok_or(EOF)?;
+fn split(bytes: &[u8], at: u8) -> Result<(&[u8], &[u8]), Error> {
+    let end = bytes
+        .iter()
+        .position(|byte| *byte == at)
+        .ok_or(Error::Eof)?;
     Ok((&bytes[..end], &bytes[end + 1..]))
 }
 
-fn link(sha: &[u8]) -> Result<Value, String> {
-    let hash = Multihash::wrap(SHA1, sha).map_err(|cause| cause.to_string())?;
+fn link(sha: &[u8]) -> Result<Value, Error> {
+    let hash = Multihash::wrap(SHA1, sha).map_err(Error::library)?;
     Ok(Value::link(Cid::new_v1(GIT_RAW, hash), None))
 }
 
-fn link_of_hex(text: &[u8]) -> Result<Value, String> {
-    link(&hex::decode(text).map_err(|cause| cause.to_string())?)
+fn link_of_hex(text: &[u8]) -> Result<Value, Error> {
+    link(&hex::decode(text).map_err(Error::library)?)
 }
 
-fn tree(mut body: &[u8]) -> Result<Value, String> {
+fn tree(mut body: &[u8]) -> Result<Value, Error> {
     let mut entries = Vec::new();
     while !body.is_empty() {
         let (mode, rest) = split(body, b' ')?;
         let (name, rest) = split(rest, 0)?;
-        let (sha, rest) = rest.split_at_checked(20).ok_or(EOF)?;
+        let (sha, rest) = rest.split_at_checked(20).ok_or(Error::Eof)?;
 
         let entry = vec![
             (b"mode".to_vec(), Value::Text(mode.to_vec())),
@@ -71,7 +71,7 @@ fn tree(mut body: &[u8]) -> Result<Value, String> {
 /// The header lines of a commit or tag, and the message that follows the first empty line.
 type Header<'a> = (Vec<&'a [u8]>, Option<&'a [u8]>);
 
-fn header(mut body: &[u8]) -> Result<Header<'_>, String> {
+fn header(mut body: &[u8]) -> Result<Header<'_>, Error> {
     let mut lines = Vec::new();
     while !body.is_empty() {
         let (line, rest) = split(body, b'\n').unwrap_or((body, &[]));
@@ -92,7 +92,7 @@ fn text(bytes: &[u8]) -> Value {
     Value::Text(bytes.to_vec())
 }
 
-fn commit(body: &[u8]) -> Result<Value, String> {
+fn commit(body: &[u8]) -> Result<Value, Error> {
     let mut fields = Vec::new();
     let mut parents = Vec::new();
     let mut others = Vec::new();
@@ -148,7 +148,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
     Ok(Value::Map(fields))
 }
 
-fn tag(body: &[u8]) -> Result<Value, String> {
+fn tag(body: &[u8]) -> Result<Value, Error> {
     let mut fields = Vec::new();
     let (lines, message) = header(body)?;
 
@@ -169,8 +169,8 @@ fn tag(body: &[u8]) -> Result<Value, String> {
 }
 
 /// Parses a Git identity of the form `Name <email> date timezone`.
-fn person(line: &[u8]) -> Result<Value, String> {
-    let invalid = || format!("invalid personInfo: {:?}", String::from_utf8_lossy(line));
+fn person(line: &[u8]) -> Result<Value, Error> {
+    let invalid = || Error::GitPerson(shown(line));
     let (name, rest) = split(line, b'<').map_err(|_| invalid())?;
     let (email, rest) = split(rest, b'>').map_err(|_| invalid())?;
 
@@ -193,7 +193,7 @@ mod tests {
 
     const HEX: &str = "e69de29bb2d1d6434b8b29ae775ad8c2e48c5391";
 
-    fn json(kind: &str, body: &[u8]) -> Result<String, String> {
+    fn json(kind: &str, body: &[u8]) -> Result<String, Error> {
         let block = [format!("{kind} {}\0", body.len()).as_bytes(), body].concat();
         decode(&block).map(|value| String::from_utf8(encode_json(&value, true)).unwrap())
     }
@@ -228,11 +228,11 @@ mod tests {
             json("blob", b"hello"),
             Ok(r#"{"/":{"bytes":"YmxvYiA1AGhlbGxv"}}"#.into())
         );
-        assert_eq!(json("tree", &entry[..20]).unwrap_err(), EOF);
+        assert_eq!(json("tree", &entry[..20]).unwrap_err(), Error::Eof);
         assert_eq!(
-            json("plant", b"").unwrap_err(),
+            json("plant", b"").unwrap_err().to_string(),
             "unrecognized object type: \"plant\""
         );
-        assert_eq!(decode(b"garbage").unwrap_err(), EOF);
+        assert_eq!(decode(b"garbage").unwrap_err(), Error::Eof);
     }
 }

@@ -9,12 +9,14 @@ pub use self::update::Update;
 use super::builder::{Link, Node, with_links};
 use super::cids::CidBuilder;
 use super::pb::{self, PbLink};
-use super::unixfs;
+use super::{Error, unixfs};
 
 /// Two names of one directory have the same 64-bit hash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("sharded directory too deep")]
 pub struct TooDeep;
+
+const INVALID_NAME: Error = Error::Invalid("invalid link name in a sharded directory");
 
 /// Default number of slots in a HAMT node.
 pub(crate) const FANOUT: usize = 256;
@@ -166,10 +168,12 @@ pub fn prefix_len(fanout: u64) -> usize {
         .map_or(1, |log| log as usize + 1)
 }
 
-/// Returns the number of hash bits that one HAMT level consumes, or `None` if the fanout is
-/// invalid.
-fn bits(fanout: u64) -> Option<u32> {
-    (fanout.is_power_of_two() && (8..=1 << 16).contains(&fanout)).then(|| fanout.trailing_zeros())
+/// Returns the number of hash bits that one HAMT level consumes.
+fn bits(fanout: u64) -> Result<u32, Error> {
+    if !fanout.is_power_of_two() || !(8..=1 << 16).contains(&fanout) {
+        return Err(Error::Invalid("hamt size should be a power of two"));
+    }
+    Ok(fanout.trailing_zeros())
 }
 
 /// The target of a link in a HAMT node.
@@ -181,10 +185,10 @@ pub enum Listed {
 
 /// Classifies a HAMT link. A name that is only a slot prefix denotes a child node. Any other link
 /// is a directory entry, which is returned without the prefix.
-pub fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
+pub fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, Error> {
     let width = prefix_len(fanout);
     match link.name.len() {
-        len if len < width => Err("invalid link name in a sharded directory"),
+        len if len < width => Err(INVALID_NAME),
         len if len == width => Ok(Listed::Node(link.cid)),
         _ => {
             link.name.drain(..width);
@@ -211,8 +215,8 @@ impl Lookup {
 
     /// Searches one HAMT node. Returns the entry, the child node to search next, or `None` if the
     /// name is absent.
-    pub fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, String> {
-        let n_bits = bits(fanout).ok_or("hamt size should be a power of two")?;
+    pub fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, Error> {
+        let n_bits = bits(fanout)?;
         if self.n_bits_used + n_bits > 64 {
             return Ok(None);
         }

@@ -13,7 +13,7 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use super::names::IDENTITY;
 use super::pb::PbLink;
 use super::sink::LinkVisitor;
-use super::{RAW, each_link};
+use super::{Error, RAW, each_link};
 
 /// Maximum size of the inline data in an identity CID.
 const MAX_BYTES: usize = 128;
@@ -37,7 +37,7 @@ impl PbLink {
 
 /// Like [`each_link`], but also visits the links of inlined blocks, which may lead to stored
 /// blocks. The recursion ends soon, because an inlined block has at most 128 bytes.
-pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
+pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), Error> {
     each_link(cid, block, &mut |link| {
         let target = link.cid;
         let inner = match link.long_cid.as_deref() {
@@ -55,7 +55,7 @@ pub fn each_nested_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Resu
 
 /// Decodes the CID of a link. For an identity CID that is too long for `Cid`, returns the SHA2-256
 /// CID of its inline data together with the original bytes.
-pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
+pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), Error> {
     let cause = match Cid::try_from(bytes) {
         Ok(cid) => return Ok((cid, None)),
         Err(cause) => cause,
@@ -65,7 +65,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
         Ok(long) if long.hash().code() == IDENTITY => {
             Ok((substitute_cid(&long), Some(long.to_bytes().into())))
         }
-        _ => Err(format!("invalid cid: {cause}")),
+        _ => Err(Error::invalid_cid(cause)),
     }
 }
 
@@ -82,7 +82,7 @@ pub fn parse(text: &str) -> Option<(Block, LongCid)> {
 
 /// Reads the CID that precedes a block. Returns `None` for an identity CID that is too long for
 /// `Cid`; such a block need not be stored.
-pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
+pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, Error> {
     let mut rest = *bytes;
     match Cid::read_bytes(&mut rest) {
         Ok(cid) => {
@@ -91,7 +91,7 @@ pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
         }
         Err(cause) => match Long::read_bytes(*bytes) {
             Ok(long) if long.hash().code() == IDENTITY => Ok(None),
-            _ => Err(format!("invalid cid: {cause}")),
+            _ => Err(Error::invalid_cid(cause)),
         },
     }
 }

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster_types::Cid;
 
+use super::error::shown;
 use super::{Value, cbor};
 
 /// The type of a field in a JOSE message.
@@ -41,31 +42,59 @@ const JWS: &[(&str, Field)] = &[
     ("signatures", Field::List(SIGNATURE)),
 ];
 
+/// Why a value is not a JOSE message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("{INVALID}")]
+    NoMessage,
+    #[error("{INVALID}: {0} expected, not a {1}")]
+    Kind(&'static str, &'static str),
+    #[error("{INVALID}: {0:?}: {1}")]
+    Base64(Box<str>, base64::DecodeError),
+    #[error("{INVALID}: missing required fields: {0}")]
+    MissingField(&'static str),
+    #[error("{INVALID}: no field {0:?}")]
+    UnknownField(Box<str>),
+    #[error("invalid {0} serialization")]
+    Serialization(&'static str),
+    #[error("payload is not a valid CID: {0}")]
+    Payload(String),
+    #[error("cid mismatch")]
+    OtherLink,
+    #[error("the field \"link\" is a {0}, not a link")]
+    NoLink(&'static str),
+}
+
+impl From<Error> for super::Error {
+    fn from(cause: Error) -> Self {
+        Self::Jose(Box::new(cause))
+    }
+}
+
 const INVALID: &str = "invalid JOSE object";
 
-/// Decodes a DAG-JOSE block. A signed message gets an additional `link` field with the CID in its
-/// payload.
-pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
-    let value = cbor::decode(block, true)?;
+/// Converts the DAG-CBOR value of a block to its message. A signed message gets an additional
+/// `link` field with the CID in its payload.
+pub(crate) fn decode(value: &Value) -> Result<Value, Error> {
     if value.step("ciphertext").is_some() {
-        return convert(&value, JWE, &to_text);
+        return convert(value, JWE, &to_text);
     }
 
-    let Value::Map(mut entries) = convert(&value, JWS, &to_text)? else {
-        return Err(INVALID.into());
+    let Value::Map(mut entries) = convert(value, JWS, &to_text)? else {
+        return Err(Error::NoMessage);
     };
 
     let payload = entries
         .iter()
         .find(|(key, _)| key == b"payload")
-        .ok_or(INVALID)?;
+        .ok_or(Error::NoMessage)?;
     let link = payload_link(&payload.1)?;
     entries.insert(0, (b"link".to_vec(), Value::link(link, None)));
     Ok(Value::Map(entries))
 }
 
 /// Encodes a JOSE message that is given in general or flattened serialization.
-pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
+pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, Error> {
     let general = if value.step("ciphertext").is_some() {
         unflatten(value, &["encrypted_key", "header"], "recipients", "JWE")?
     } else if let Some(payload) = value.step("payload") {
@@ -77,7 +106,7 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
             "JWS",
         )?
     } else {
-        return Err(INVALID.into());
+        return Err(Error::NoMessage);
     };
 
     let fields = if general.step("ciphertext").is_some() {
@@ -89,58 +118,48 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
 }
 
 /// Fails if a signed message has a `link` field that differs from the CID in its payload.
-fn check_link(message: &Value, link: Cid) -> Result<(), String> {
+fn check_link(message: &Value, link: Cid) -> Result<(), Error> {
     match message.step("link") {
-        Some(Value::Link(shown)) if **shown != link => Err("cid mismatch".into()),
+        Some(Value::Link(shown)) if **shown != link => Err(Error::OtherLink),
         Some(Value::Link(_)) | None => Ok(()),
-        Some(other) => Err(format!(
-            "the field \"link\" is a {}, not a link",
-            other.kind()
-        )),
+        Some(other) => Err(Error::NoLink(other.kind())),
     }
 }
 
 /// Decodes the base64url payload of a signed message as a CID.
-fn payload_link(payload: &Value) -> Result<Cid, String> {
-    let bytes = match to_bytes(payload)? {
-        Value::Bytes(bytes) => bytes,
-        other => return Err(format!("payload is a {}, not a text", other.kind())),
-    };
-    Cid::try_from(bytes.as_slice()).map_err(|cause| format!("payload is not a valid CID: {cause}"))
+fn payload_link(payload: &Value) -> Result<Cid, Error> {
+    let bytes = decode_base64(payload)?;
+    Cid::try_from(bytes.as_slice()).map_err(|cause| Error::Payload(cause.to_string()))
 }
 
-fn to_text(value: &Value) -> Result<Value, String> {
+fn to_text(value: &Value) -> Result<Value, Error> {
     match value {
         Value::Bytes(bytes) => Ok(Value::Text(URL_SAFE_NO_PAD.encode(bytes).into_bytes())),
-        other => Err(format!(
-            "{INVALID}: bytes are expected, not a {}",
-            other.kind()
-        )),
+        other => Err(Error::Kind("bytes are", other.kind())),
     }
 }
 
-fn to_bytes(value: &Value) -> Result<Value, String> {
-    match value {
-        Value::Text(text) => URL_SAFE_NO_PAD
-            .decode(text)
-            .map(Value::Bytes)
-            .map_err(|cause| format!("{INVALID}: {:?}: {cause}", String::from_utf8_lossy(text))),
-        other => Err(format!(
-            "{INVALID}: a text is expected, not a {}",
-            other.kind()
-        )),
-    }
+fn to_bytes(value: &Value) -> Result<Value, Error> {
+    decode_base64(value).map(Value::Bytes)
+}
+
+fn decode_base64(value: &Value) -> Result<Vec<u8>, Error> {
+    let Value::Text(text) = value else {
+        return Err(Error::Kind("a text is", value.kind()));
+    };
+    let bytes = URL_SAFE_NO_PAD.decode(text);
+    bytes.map_err(|cause| Error::Base64(shown(text), cause))
 }
 
 /// Applies `transcode` to the base64url fields of a message. Unknown fields and missing required
 /// fields are errors.
 fn convert(
     value: &Value,
-    fields: &[(&str, Field)],
-    transcode: &dyn Fn(&Value) -> Result<Value, String>,
-) -> Result<Value, String> {
+    fields: &[(&'static str, Field)],
+    transcode: &dyn Fn(&Value) -> Result<Value, Error>,
+) -> Result<Value, Error> {
     let Value::Map(entries) = value else {
-        return Err(INVALID.into());
+        return Err(Error::NoMessage);
     };
 
     let is_missing = |name: &str| !entries.iter().any(|(key, _)| name.as_bytes() == key);
@@ -148,14 +167,13 @@ fn convert(
         .iter()
         .find(|(name, field)| *field == Field::Required && is_missing(name));
     if let Some((name, _)) = missing {
-        return Err(format!("{INVALID}: missing required fields: {name}"));
+        return Err(Error::MissingField(name));
     }
 
     let mut converted = Vec::with_capacity(entries.len().min(fields.len()));
     for (key, value) in entries {
         let Some((_, field)) = fields.iter().find(|(name, _)| name.as_bytes() == key) else {
-            let key = String::from_utf8_lossy(key);
-            return Err(format!("{INVALID}: no field {key:?}"));
+            return Err(Error::UnknownField(shown(key)));
         };
 
         let value = match field {
@@ -171,14 +189,11 @@ fn convert(
 /// Applies [`convert`] to each item of a list.
 fn convert_list(
     list: &Value,
-    fields: &[(&str, Field)],
-    transcode: &dyn Fn(&Value) -> Result<Value, String>,
-) -> Result<Value, String> {
+    fields: &[(&'static str, Field)],
+    transcode: &dyn Fn(&Value) -> Result<Value, Error>,
+) -> Result<Value, Error> {
     let Value::List(items) = list else {
-        return Err(format!(
-            "{INVALID}: a list is expected, not a {}",
-            list.kind()
-        ));
+        return Err(Error::Kind("a list is", list.kind()));
     };
 
     let converted = items.iter().map(|item| convert(item, fields, transcode));
@@ -187,9 +202,14 @@ fn convert_list(
 
 /// Converts a flattened message to general serialization by moving its single recipient or
 /// signature into `list`.
-fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Result<Value, String> {
+fn unflatten(
+    value: &Value,
+    flattened: &[&str],
+    list: &str,
+    kind: &'static str,
+) -> Result<Value, Error> {
     let Value::Map(entries) = value else {
-        return Err(INVALID.into());
+        return Err(Error::NoMessage);
     };
 
     let is_flat = |key: &[u8]| flattened.iter().any(|name| name.as_bytes() == key);
@@ -200,7 +220,7 @@ fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Resul
     for (key, value) in entries {
         match key.as_slice() {
             b"link" if kind == "JWS" => {}
-            key if is_flat(key) && has_list => return Err(format!("invalid {kind} serialization")),
+            key if is_flat(key) && has_list => return Err(Error::Serialization(kind)),
             key if is_flat(key) => one.push((key.to_vec(), value.clone())),
             key => rest.push((key.to_vec(), value.clone())),
         }
@@ -217,7 +237,11 @@ mod tests {
     use super::super::{decode_json, encode_json};
     use super::*;
 
-    fn read(json: &str) -> Result<Vec<u8>, String> {
+    fn decode(block: &[u8]) -> Result<Value, Error> {
+        super::decode(&cbor::decode(block, true).unwrap())
+    }
+
+    fn read(json: &str) -> Result<Vec<u8>, Error> {
         encode(&decode_json(json.as_bytes(), true).unwrap())
     }
 

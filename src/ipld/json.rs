@@ -10,23 +10,23 @@ use cluster_types::parse_cid;
 use multibase::Base;
 
 use super::sink::{MapBuilder, Sink};
-use super::{MAX_DEPTH, Value, inline, sorted};
+use super::{Error, MAX_DEPTH, Value, inline, sorted};
 
 /// Base64 without padding. As in Go, the unused bits of the last character may have any value.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
 /// Maximum total size of the indentation in a plain JSON document, which grows with the square of
 /// the nesting depth.
-const MAX_INDENT_BYTES: usize = 64 << 20;
+pub(super) const MAX_INDENT_BYTES: usize = 64 << 20;
 
 /// Decodes a JSON document. If `links` is set, a map that has exactly the form of a link or of
 /// bytes is decoded as that. As in Kubo, a list or map may end with a comma.
-pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
+pub fn decode(text: &[u8], links: bool) -> Result<Value, Error> {
     read(text, links, Sink::Values(0))
 }
 
 /// Decodes a JSON document into a sink, which collects either its values or only its links.
-pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
+pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, Error> {
     let mut reader = Reader {
         bytes: text,
         at: 0,
@@ -37,7 +37,9 @@ pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, St
 
     let rest = &text[reader.at..];
     if !rest.iter().all(|byte| b" \t\r\n\0".contains(byte)) {
-        return Err("unexpected content after end of json object".into());
+        return Err(Error::Invalid(
+            "unexpected content after end of json object",
+        ));
     }
     Ok(value)
 }
@@ -60,15 +62,15 @@ impl Reader<'_, '_> {
         }
     }
 
-    fn take(&mut self) -> Result<u8, String> {
-        let byte = self.peek().ok_or("unexpected EOF")?;
+    fn take(&mut self) -> Result<u8, Error> {
+        let byte = self.peek().ok_or(Error::Eof)?;
         self.at += 1;
         Ok(byte)
     }
 
     /// Reads one value. Only this function, `list` and `map` recurse, and their stack frames must
     /// stay small.
-    fn value(&mut self, depth: usize) -> Result<Value, String> {
+    fn value(&mut self, depth: usize) -> Result<Value, Error> {
         self.skip_whitespace();
         match self.peek() {
             Some(b'{') if depth < MAX_DEPTH => self.map(depth + 1),
@@ -77,33 +79,33 @@ impl Reader<'_, '_> {
         }
     }
 
-    fn scalar(&mut self) -> Result<Value, String> {
+    fn scalar(&mut self) -> Result<Value, Error> {
         match self.peek() {
-            None => Err("unexpected EOF".into()),
-            Some(b'{' | b'[') => Err(format!("JSON is nested more than {MAX_DEPTH} levels deep")),
+            None => Err(Error::Eof),
+            Some(b'{' | b'[') => Err(Error::TooDeep("JSON")),
             Some(b'"') => self.text().map(Value::Text),
             Some(b'n') => self.literal("null", Value::Null),
             Some(b't') => self.literal("true", Value::Bool(true)),
             Some(b'f') => self.literal("false", Value::Bool(false)),
             Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(other) => Err(format!(
-                "invalid char while expecting start of value: {other:#x}"
+            Some(other) => Err(Error::InvalidByte(
+                "invalid char while expecting start of value",
+                other,
             )),
         }
     }
 
-    fn literal(&mut self, literal: &str, value: Value) -> Result<Value, String> {
+    fn literal(&mut self, literal: &'static str, value: Value) -> Result<Value, Error> {
         if self.bytes[self.at..].starts_with(literal.as_bytes()) {
             self.at += literal.len();
             return Ok(value);
         }
-        Err(format!(
-            "unexpected content where {literal} was expected at byte {}",
-            self.at
-        ))
+
+        let at = u32::try_from(self.at).unwrap_or(u32::MAX);
+        Err(Error::Literal(literal, at))
     }
 
-    fn number(&mut self) -> Result<Value, String> {
+    fn number(&mut self) -> Result<Value, Error> {
         let start = self.at;
         while matches!(
             self.peek(),
@@ -112,30 +114,25 @@ impl Reader<'_, '_> {
             self.at += 1;
         }
 
-        let text =
-            std::str::from_utf8(&self.bytes[start..self.at]).map_err(|cause| cause.to_string())?;
-        let bad = || format!("strconv.ParseInt: parsing {text:?}: invalid syntax");
+        let text = std::str::from_utf8(&self.bytes[start..self.at]).map_err(Error::library)?;
+        let bad = || Error::Number(text.into());
 
         if text.contains(['.', 'e', 'E']) {
             return match text.parse::<f64>().map_err(|_| bad())? {
                 number if number.is_finite() => Ok(Value::Float(number)),
-                _ => Err(format!(
-                    "strconv.ParseFloat: parsing {text:?}: value out of range"
-                )),
+                _ => Err(Error::FloatRange(text.into())),
             };
         }
 
         let number: i128 = text.parse().map_err(|_| bad())?;
         if i64::try_from(number).is_err() {
-            return Err(format!(
-                "strconv.ParseInt: parsing {text:?}: value out of range"
-            ));
+            return Err(Error::IntRange(text.into()));
         }
         Ok(Value::Int(number))
     }
 
     /// Reads a JSON string. As in Go, invalid UTF-8 and unpaired surrogates become U+FFFD.
-    fn text(&mut self) -> Result<Vec<u8>, String> {
+    fn text(&mut self) -> Result<Vec<u8>, Error> {
         self.at += 1;
         let mut text = Vec::new();
         loop {
@@ -147,9 +144,8 @@ impl Reader<'_, '_> {
                 b'"' => return Ok(lossy(&text).into_bytes()),
                 b'\\' => unescape(self.take()?)?,
                 byte @ ..0x20 => {
-                    return Err(format!(
-                        "invalid unprintable byte in string literal: {byte:#x}"
-                    ));
+                    let rule = "invalid unprintable byte in string literal";
+                    return Err(Error::InvalidByte(rule, byte));
                 }
                 byte => byte,
             };
@@ -157,17 +153,13 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Reads consecutive `\uXXXX` escapes.
-    fn utf16_escapes(&mut self) -> Result<String, String> {
+    /// Reads consecutive `\uXXXX` escapes together, because two of them may form a surrogate pair.
+    fn utf16_escapes(&mut self) -> Result<String, Error> {
         let mut units = Vec::new();
         while self.bytes[self.at..].starts_with(b"\\u") {
-            let digits = self
-                .bytes
-                .get(self.at + 2..self.at + 6)
-                .ok_or("unexpected EOF")?;
+            let digits = *self.bytes[self.at + 2..].first_chunk().ok_or(Error::Eof)?;
             let mut unit = [0; 2];
-            hex::decode_to_slice(digits, &mut unit)
-                .map_err(|_| format!("invalid escape \\u{}", digits.escape_ascii()))?;
+            hex::decode_to_slice(digits, &mut unit).map_err(|_| Error::Escape(digits))?;
 
             units.push(u16::from_be_bytes(unit));
             self.at += 6;
@@ -177,18 +169,12 @@ impl Reader<'_, '_> {
 
     /// Reads the opening bracket or the comma before an item. Returns false if `end` closes the
     /// container.
-    fn has_next(&mut self, is_first: bool, end: u8) -> Result<bool, String> {
+    fn has_next(&mut self, is_first: bool, end: u8) -> Result<bool, Error> {
         self.skip_whitespace();
         match self.take()? {
             byte if is_first || byte == b',' => self.skip_whitespace(),
             byte if byte == end => return Ok(false),
-            other => {
-                return Err(format!(
-                    "expected comma or {:?}, got {:?}",
-                    char::from(end),
-                    char::from(other)
-                ));
-            }
+            other => return Err(Error::Separator(end.into(), other.into())),
         }
 
         let is_closed = self.peek() == Some(end);
@@ -196,7 +182,7 @@ impl Reader<'_, '_> {
         Ok(!is_closed)
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value, String> {
+    fn list(&mut self, depth: usize) -> Result<Value, Error> {
         let mut items = Vec::new();
         let mut is_first = true;
         while self.has_next(std::mem::take(&mut is_first), b']')? {
@@ -208,7 +194,7 @@ impl Reader<'_, '_> {
         Ok(Value::List(items))
     }
 
-    fn map(&mut self, depth: usize) -> Result<Value, String> {
+    fn map(&mut self, depth: usize) -> Result<Value, Error> {
         let mut map = MapBuilder::default();
         while self.has_next(map.n_entries() == 0, b'}')? {
             let key = self.key()?;
@@ -219,21 +205,21 @@ impl Reader<'_, '_> {
     }
 
     /// Reads a map key and the colon after it.
-    fn key(&mut self) -> Result<Vec<u8>, String> {
-        let key = match self.peek().ok_or("unexpected EOF")? {
+    fn key(&mut self) -> Result<Vec<u8>, Error> {
+        let key = match self.peek().ok_or(Error::Eof)? {
             b'"' => self.text()?,
-            other => return Err(format!("expect map key, got {:?}", char::from(other))),
+            other => return Err(Error::Expected("map key", other.into())),
         };
 
         self.skip_whitespace();
         match self.take()? {
             b':' => Ok(key),
-            other => Err(format!("expect colon, got {:?}", char::from(other))),
+            other => Err(Error::Expected("colon", other.into())),
         }
     }
 
     /// Finishes a map, converting it to a link or bytes if it has the form of one.
-    fn finish_map(&mut self, map: MapBuilder) -> Result<Value, String> {
+    fn finish_map(&mut self, map: MapBuilder) -> Result<Value, Error> {
         let entries = map.finish()?;
         if !self.links {
             return Ok(Value::Map(entries));
@@ -252,14 +238,14 @@ impl Reader<'_, '_> {
     }
 
     /// Parses the CID of a link, and passes it to the sink.
-    fn link(&mut self, cid: &[u8]) -> Result<Value, String> {
+    fn link(&mut self, cid: &[u8]) -> Result<Value, Error> {
         let text = String::from_utf8_lossy(cid);
-        cluster_types::check_id_length(&*text).map_err(|cause| format!("invalid cid: {cause}"))?;
+        cluster_types::check_id_length(&*text).map_err(Error::invalid_cid)?;
 
         match parse_cid(&text) {
             Ok(cid) => self.sink.link(cid, None),
             Err(cause) => {
-                let (block, long) = inline::parse(&text).ok_or(cause)?;
+                let (block, long) = inline::parse(&text).ok_or_else(|| Error::library(cause))?;
                 self.sink.link(block.cid, Some(long))
             }
         }
@@ -267,7 +253,7 @@ impl Reader<'_, '_> {
 }
 
 /// Returns the byte that a backslash and `letter` stand for.
-fn unescape(letter: u8) -> Result<u8, String> {
+fn unescape(letter: u8) -> Result<u8, Error> {
     match letter {
         b'"' | b'\\' | b'/' => Ok(letter),
         b'b' => Ok(0x08),
@@ -275,14 +261,15 @@ fn unescape(letter: u8) -> Result<u8, String> {
         b'n' => Ok(b'\n'),
         b'r' => Ok(b'\r'),
         b't' => Ok(b'\t'),
-        other => Err(format!(
-            "invalid byte in string escape sequence: {other:#x}"
+        other => Err(Error::InvalidByte(
+            "invalid byte in string escape sequence",
+            other,
         )),
     }
 }
 
 /// Decodes base64, ignoring line breaks and padding.
-fn decode_base64(text: &[u8]) -> Result<Vec<u8>, String> {
+fn decode_base64(text: &[u8]) -> Result<Vec<u8>, Error> {
     let mut text: Vec<u8> = text
         .iter()
         .copied()
@@ -292,7 +279,7 @@ fn decode_base64(text: &[u8]) -> Result<Vec<u8>, String> {
         text.pop();
     }
 
-    BASE64.decode(text).map_err(|cause| cause.to_string())
+    BASE64.decode(text).map_err(Error::library)
 }
 
 /// Returns the value of `key` if a map has no other key.
@@ -304,25 +291,22 @@ fn only_entry<'a>(entries: &'a [(Vec<u8>, Value)], key: &[u8]) -> Option<&'a Val
 }
 
 /// Fails if DAG-JSON, or plain JSON if `links` is not set, cannot represent a value.
-pub(super) fn check_encodable(value: &Value, links: bool) -> Result<(), String> {
+pub(super) fn check_encodable(value: &Value, links: bool) -> Result<(), Error> {
     let mut n_indent_bytes = 0;
     value.walk(0, &mut |value, depth| {
         n_indent_bytes += depth;
         match value {
-            Value::Float(number) if number.is_nan() => Err("unsupported value: NaN".into()),
-            Value::Float(number) if number.is_infinite() => Err(format!(
-                "unsupported value: {}Inf",
-                if *number > 0.0 { '+' } else { '-' }
-            )),
-            _ if links => Ok(()),
-            Value::Bytes(_) => Err("cannot marshal IPLD bytes to this codec".into()),
-            Value::Link(_) | Value::LongLink(..) => {
-                Err("cannot marshal IPLD links to this codec".into())
+            Value::Float(number) if number.is_nan() => {
+                Err(Error::Invalid("unsupported value: NaN"))
             }
-            _ if n_indent_bytes > MAX_INDENT_BYTES => Err(format!(
-                "the indentation of the JSON document exceeds the limit of {} MiB; use dag-json",
-                MAX_INDENT_BYTES >> 20
-            )),
+            Value::Float(f64::INFINITY) => Err(Error::Invalid("unsupported value: +Inf")),
+            Value::Float(f64::NEG_INFINITY) => Err(Error::Invalid("unsupported value: -Inf")),
+            _ if links => Ok(()),
+            Value::Bytes(_) => Err(Error::Invalid("cannot marshal IPLD bytes to this codec")),
+            Value::Link(_) | Value::LongLink(..) => {
+                Err(Error::Invalid("cannot marshal IPLD links to this codec"))
+            }
+            _ if n_indent_bytes > MAX_INDENT_BYTES => Err(Error::TooIndented),
             _ => Ok(()),
         }
     })

@@ -13,6 +13,7 @@ pub mod car;
 pub mod cbor;
 pub mod cids;
 pub mod edit;
+mod error;
 mod git;
 pub mod hamt;
 pub mod hash;
@@ -52,6 +53,7 @@ pub(crate) const GIT_RAW: u64 = 0x78;
 const MAX_DEPTH: usize = 1024;
 
 pub use self::cbor::{decode as decode_cbor, encode as encode_cbor};
+pub use self::error::{Error, WrongKind};
 pub use self::inline::{
     LongCid, each_nested_link, inline_block, parse as parse_long_cid, stored_apart,
     take as take_cid,
@@ -114,8 +116,8 @@ impl Value {
     fn walk(
         &self,
         depth: usize,
-        visit: &mut dyn FnMut(&Self, usize) -> Result<(), String>,
-    ) -> Result<(), String> {
+        visit: &mut dyn FnMut(&Self, usize) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         visit(self, depth)?;
 
         match self {
@@ -135,7 +137,7 @@ impl Value {
     }
 
     /// Visits all links in this value, in order.
-    pub fn each_link(&self, visit: LinkVisitor<'_>) -> Result<(), String> {
+    pub fn each_link(&self, visit: LinkVisitor<'_>) -> Result<(), Error> {
         self.walk(0, &mut |value, _| match value {
             Self::Link(cid) => visit(PbLink::unnamed(**cid, None)),
             Self::LongLink(cid, long) => visit(PbLink::unnamed(**cid, Some(long.clone()))),
@@ -146,7 +148,7 @@ impl Value {
 
 /// Visits the links of a block in order. As in `go-ipld-legacy`, a codec without links yields none,
 /// and an unknown codec is an error.
-pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
+pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), Error> {
     match cid.codec() {
         RAW => Ok(()),
         DAG_PB => pb::each_link(block, visit).map(drop),
@@ -164,9 +166,15 @@ pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), 
     }
 }
 
+/// Returns whether a block has a link. It reads no further than the first one, and a block that
+/// cannot be decoded counts as having one.
+pub fn has_links(cid: &Cid, block: &[u8]) -> bool {
+    each_link(cid, block, &mut |_| Err(Error::Invalid("it has a link"))).is_err()
+}
+
 /// Like [`each_link`], but also fails if Kubo cannot decode the block. Every import checks its
 /// blocks with this.
-pub fn check(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
+pub fn check(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), Error> {
     match cid.codec() {
         DAG_PB => pb::check_field_order(block).and_then(|()| each_link(cid, block, visit)),
         codec @ (DAG_CBOR | CBOR) => {
@@ -181,37 +189,34 @@ pub fn check(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), Stri
 }
 
 /// Fails if Kubo has no decoder for a codec, and therefore cannot pin its blocks.
-pub fn check_codec(codec: u64) -> Result<(), String> {
+pub fn check_codec(codec: u64) -> Result<(), Error> {
     match codec {
         RAW | DAG_PB | DAG_CBOR | CBOR | DAG_JSON | JSON | DAG_JOSE | GIT_RAW => Ok(()),
-        _ => Err(no_decoder(codec)),
+        _ => Err(Error::NoDecoder(codec)),
     }
 }
 
-fn no_decoder(code: u64) -> String {
-    format!("no decoder registered for multicodec code {code} ({code:#x})")
-}
-
 /// Decodes a block with the codec of its CID.
-pub fn value(cid: &Cid, block: &[u8]) -> Result<Value, String> {
+pub fn value(cid: &Cid, block: &[u8]) -> Result<Value, Error> {
     match cid.codec() {
         RAW | LIBP2P_KEY => Ok(Value::Bytes(block.to_vec())),
         DAG_PB => {
+            // The decoder itself overlooks the order, for the sake of `each_link`.
             pb::check_field_order(block)?;
             Ok(pb::Node::decode(block)?.into_value())
         }
         DAG_CBOR => decode_cbor(block, true),
         CBOR => decode_cbor(block, false),
-        DAG_JOSE => jose::decode(block),
+        DAG_JOSE => Ok(jose::decode(&decode_cbor(block, true)?)?),
         GIT_RAW => git::decode(block),
         DAG_JSON => decode_json(block, true),
         JSON => decode_json(block, false),
-        code => Err(no_decoder(code)),
+        code => Err(Error::NoDecoder(code)),
     }
 }
 
 /// Encodes a value with the given codec.
-pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
+pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, Error> {
     match codec {
         RAW => match value {
             Value::Bytes(bytes) => Ok(bytes.clone()),
@@ -220,26 +225,24 @@ pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
         DAG_PB => pb::Node::from_value(value).map(|node| node.encode()),
         DAG_CBOR => Ok(encode_cbor(value)),
         CBOR => cbor::encode_plain(value),
-        DAG_JOSE => jose::encode(value),
+        DAG_JOSE => Ok(jose::encode(value)?),
         DAG_JSON | JSON => {
             let has_links = codec == DAG_JSON;
             json::check_encodable(value, has_links)?;
             Ok(encode_json(value, has_links))
         }
-        code => Err(format!(
-            "no encoder registered for multicodec code {code} ({code:#x})"
-        )),
+        code => Err(Error::NoEncoder(code)),
     }
 }
 
 /// Like [`encode`], for a block that will be stored. The JSON decoders read only signed 64-bit
 /// integers, so the JSON codecs refuse a larger one.
-pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
+pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, Error> {
     if matches!(codec, DAG_JSON | JSON) {
         value.walk(0, &mut |value, _| match value {
-            Value::Int(number) if i64::try_from(*number).is_err() => {
-                Err("unsigned integer out of range of int64 type".into())
-            }
+            Value::Int(number) if i64::try_from(*number).is_err() => Err(Error::Invalid(
+                "unsigned integer out of range of int64 type",
+            )),
             _ => Ok(()),
         })?;
     }
@@ -248,14 +251,14 @@ pub fn encode_block(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
 }
 
 impl Value {
-    /// Returns go-ipld-prime's error message for calling `method` on this value, whose Go type is
-    /// `node`.
-    fn wrong_kind(&self, method: &str, node: &str, wanted: &str) -> String {
-        format!(
-            "func called on wrong kind: \"{method}\" called on a {node} node (kind: {}), but \
-             only makes sense on {wanted}",
-            self.kind()
-        )
+    /// Returns the error for calling `method` on this value, whose Go type is `node`.
+    fn wrong_kind(&self, method: &'static str, node: &'static str, wanted: &'static str) -> Error {
+        Error::WrongKind(Box::new(WrongKind {
+            method,
+            node,
+            kind: self.kind(),
+            wanted,
+        }))
     }
 
     /// Returns the name of the value's kind in the IPLD data model.

@@ -5,12 +5,16 @@ use base::protobuf::{
 };
 use cluster_types::Cid;
 
+use super::error::shown;
 use super::sink::MAX_VALUES;
-use super::{LongCid, Value, inline};
+use super::{Error, LongCid, Value, inline};
 
 /// Maximum number of links in a decoded [`Node`]. Each link takes 150 bytes of memory and seven
 /// data model values. A 4 MiB block holds about 110,000 SHA-256 links. [`each_link`] has no limit.
-const MAX_LINKS: usize = MAX_VALUES / 8;
+pub(super) const MAX_LINKS: usize = MAX_VALUES / 8;
+
+/// The names of the fields of a link, by their numbers.
+pub(super) const LINK_FIELDS: [&str; 4] = ["", "Hash", "Name", "Tsize"];
 
 /// A decoded link. Only dag-pb links have a name and a size.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +55,7 @@ impl PbLink {
     }
 
     /// Builds a link from a borrowed dag-pb link by parsing its CID bytes.
-    pub fn decode(link: &RawLink<'_>) -> Result<Self, String> {
+    pub fn decode(link: &RawLink<'_>) -> Result<Self, Error> {
         let (cid, long_cid) = inline::read(link.hash)?;
         Ok(Self {
             cid,
@@ -100,29 +104,23 @@ impl RawLink<'_> {
 /// order and returns the data field.
 pub fn read<'a>(
     node: &'a [u8],
-    mut on_link: impl FnMut(RawLink<'a>) -> Result<(), String>,
-) -> Result<Option<&'a [u8]>, String> {
+    mut on_link: impl FnMut(RawLink<'a>) -> Result<(), Error>,
+) -> Result<Option<&'a [u8]>, Error> {
     let mut data = None;
     let mut fields = Fields::new(node);
 
     while let Some((number, wire_type)) = fields.tag()? {
         if wire_type != 2 {
-            return Err(format!(
-                "protobuf: (PBNode) invalid wireType, expected 2, got {wire_type}"
-            ));
+            return Err(Error::WireType("PBNode", 2, wire_type));
         }
 
         match (number, fields.value(number, wire_type)?) {
             (1, _) if data.is_some() => {
-                return Err("protobuf: (PBNode) duplicate Data section".into());
+                return Err(Error::Invalid("protobuf: (PBNode) duplicate Data section"));
             }
             (1, Field::Bytes(bytes)) => data = Some(bytes),
             (2, Field::Bytes(link)) => on_link(read_link(link)?)?,
-            (number, _) => {
-                return Err(format!(
-                    "protobuf: (PBNode) invalid fieldNumber, expected 1 or 2, got {number}"
-                ));
-            }
+            (number, _) => return Err(Error::NodeField(number)),
         }
     }
     Ok(data)
@@ -131,13 +129,13 @@ pub fn read<'a>(
 /// Visits the links of a node without collecting them, and returns its data.
 pub fn each_link(
     node: &[u8],
-    mut visit: impl FnMut(PbLink) -> Result<(), String>,
-) -> Result<Option<&[u8]>, String> {
+    mut visit: impl FnMut(PbLink) -> Result<(), Error>,
+) -> Result<Option<&[u8]>, Error> {
     read(node, |link| visit(PbLink::decode(&link)?))
 }
 
 /// Returns the first link whose name satisfies `is_wanted`.
-pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Option<PbLink>, String> {
+pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Option<PbLink>, Error> {
     let mut found = None;
     read(node, |link| {
         if found.is_none() && is_wanted(link.name.unwrap_or_default()) {
@@ -150,7 +148,7 @@ pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Optio
 
 /// Checks that the links of a node are consecutive, and that their fields are in order and not
 /// repeated. Other faults are left to [`read`].
-pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
+pub(super) fn check_field_order(node: &[u8]) -> Result<(), Error> {
     let mut fields = Fields::new(node);
     let mut has_links = false;
     let mut previous = 0;
@@ -158,7 +156,7 @@ pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
     while let Ok(Some((number, field))) = fields.next() {
         if let (2, Field::Bytes(link)) = (number, field) {
             if has_links && previous == 1 {
-                return Err("protobuf: (PBNode) duplicate Links section".into());
+                return Err(Error::Invalid("protobuf: (PBNode) duplicate Links section"));
             }
             has_links = true;
             check_link_order(link)?;
@@ -168,21 +166,17 @@ pub(super) fn check_field_order(node: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-fn check_link_order(link: &[u8]) -> Result<(), String> {
-    const NAMES: [&str; 4] = ["", "Hash", "Name", "Tsize"];
+fn check_link_order(link: &[u8]) -> Result<(), Error> {
     let mut fields = Fields::new(link);
     let mut previous = 0;
 
     while let Ok(Some((number @ 1..=3, _))) = fields.next() {
-        let name = NAMES[number as usize];
-        let before = NAMES[previous as usize];
+        let number = number as usize;
         if number == previous {
-            return Err(format!("protobuf: (PBLink) duplicate {name} section"));
+            return Err(Error::RepeatedField(LINK_FIELDS[number]));
         }
         if number < previous {
-            return Err(format!(
-                "protobuf: (PBLink) invalid order, found {before} before {name}"
-            ));
+            return Err(Error::FieldOrder(previous, number));
         }
         previous = number;
     }
@@ -213,7 +207,7 @@ fn add_if_absent(entries: &mut Vec<(Vec<u8>, Value)>, key: &[u8]) {
     }
 }
 
-fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
+fn read_link(link: &[u8]) -> Result<RawLink<'_>, Error> {
     let mut hash = None;
     let mut name = None;
     let mut tsize = None;
@@ -222,36 +216,30 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
     while let Some((number, wire_type)) = fields.tag()? {
         let wanted = if number == 3 { 0 } else { 2 };
         if wire_type != wanted {
-            return Err(format!(
-                "protobuf: (PBLink) invalid wireType, expected {wanted}, got {wire_type}"
-            ));
+            return Err(Error::WireType("PBLink", wanted, wire_type));
         }
 
         match (number, fields.value(number, wire_type)?) {
             (1, Field::Bytes(bytes)) => hash = Some(bytes),
             (2, Field::Bytes(text)) => name = Some(text),
             (3, Field::Varint(size)) => tsize = Some(size),
-            (number, _) => {
-                return Err(format!(
-                    "protobuf: (PBLink) invalid fieldNumber, expected 1, 2 or 3, got {number}"
-                ));
-            }
+            (number, _) => return Err(Error::LinkField(number)),
         }
     }
 
-    let hash = hash.ok_or("invalid Hash field found in link, expected CID")?;
+    let hash = hash.ok_or(Error::Invalid(
+        "invalid Hash field found in link, expected CID",
+    ))?;
     Ok(RawLink { hash, name, tsize })
 }
 
 impl Node {
     /// Decodes a dag-pb node.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let mut links = Vec::new();
         let data = each_link(bytes, |link| {
             if links.len() == MAX_LINKS {
-                return Err(format!(
-                    "the node exceeds the limit of {MAX_LINKS} links; read it as a raw block"
-                ));
+                return Err(Error::TooManyLinks);
             }
             links.push(link);
             Ok(())
@@ -312,7 +300,7 @@ impl Node {
     }
 
     /// Builds a node from its representation in the IPLD data model, sorting the links by name.
-    pub(super) fn from_value(value: &Value) -> Result<Self, String> {
+    pub(super) fn from_value(value: &Value) -> Result<Self, Error> {
         let Value::Map(entries) = value else {
             return Err(value.wrong_kind("AssignNode", "dagpb.PBNode", "map"));
         };
@@ -328,26 +316,19 @@ impl Node {
                 (b"Links", _) => {
                     return Err(value.wrong_kind("AssignNode", "dagpb.PBLinks", "list"));
                 }
-                (key, _) => return Err(no_field(key, "PBNode")),
+                (key, _) => return Err(Error::NodeKey(shown(key))),
             }
         }
 
         if !entries.iter().any(|(key, _)| key == b"Links") {
-            return Err("missing required fields: Links".into());
+            return Err(Error::Invalid("missing required fields: Links"));
         }
         node.links.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(node)
     }
 }
 
-fn no_field(key: &[u8], of: &str) -> String {
-    format!(
-        "invalid key for map dagpb.{of}: {:?}: no such field",
-        String::from_utf8_lossy(key)
-    )
-}
-
-fn link_of(value: &Value) -> Result<PbLink, String> {
+fn link_of(value: &Value) -> Result<PbLink, Error> {
     let Value::Map(entries) = value else {
         return Err(value.wrong_kind("AssignNode", "dagpb.PBLink", "map"));
     };
@@ -366,19 +347,19 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
             }
             (b"Name", Value::Text(text)) => name = Some(text.clone()),
             (b"Tsize", Value::Int(size)) => {
-                let size = u64::try_from(*size)
-                    .map_err(|_| format!("Link has negative Tsize value [{size}]"))?;
+                let size =
+                    u64::try_from(*size).map_err(|_| Error::NegativeSize(Box::new(*size)))?;
                 tsize = Some(size);
             }
             (b"Hash", _) => return Err(value.wrong_kind("AsLink", value.kind(), "link")),
             (b"Name", _) => return Err(value.wrong_kind("AsString", value.kind(), "string")),
             (b"Tsize", _) => return Err(value.wrong_kind("AsInt", value.kind(), "int")),
-            (key, _) => return Err(no_field(key, "PBLink")),
+            (key, _) => return Err(Error::LinkKey(shown(key))),
         }
     }
 
     Ok(PbLink {
-        cid: cid.ok_or("missing required fields: Hash")?,
+        cid: cid.ok_or(Error::Invalid("missing required fields: Hash"))?,
         has_name: name.is_some(),
         has_tsize: tsize.is_some(),
         name: name.unwrap_or_default(),

@@ -26,6 +26,8 @@ pub mod walk;
 pub mod zip;
 
 use cluster_types::Cid;
+use cluster_types::api::phrases::NO_LINK;
+use cluster_types::go::quote::quote_name;
 use cluster_types::rpc::Failure;
 
 pub use self::source::{
@@ -41,9 +43,18 @@ pub enum Error {
     /// A string is not a valid content path. Go: boxo `path`.
     #[error("invalid path {0}")]
     BadPath(String),
-    /// A content path does not exist. The message matches that of boxo's resolver.
-    #[error("{0}")]
-    NoPath(String),
+    /// A content path does not exist.
+    #[error(transparent)]
+    NoPath(#[from] Missing),
+    /// A block is malformed, or has more links than a request may hold.
+    #[error(transparent)]
+    Decode(#[from] crate::Error),
+    /// The source serves only pinned content, and no pin covers this block.
+    #[error(
+        "this gateway serves only its own pinned content, and no pin covers the block {0}: a \
+         direct pin covers only its own block"
+    )]
+    OutOfScope(Cid),
     /// The [`Filter`] refuses the content. The message does not name the rule, because a double
     /// hash is meant to hide its content.
     #[error("this content is blocked by the gateway's denylist")]
@@ -56,9 +67,34 @@ pub enum Error {
     Message(String),
 }
 
+/// Why a content path leads nowhere. Messages match those of boxo's resolver and go-ipld-prime.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Missing {
+    /// A directory, map or list has no such entry.
+    #[error("{NO_LINK} {} under {cid}", quote_name(.name))]
+    Link { name: String, cid: Box<Cid> },
+    #[error(
+        "invalid segment for lookup on a list: {segment}: strconv.ParseInt: parsing {segment}: \
+         invalid syntax",
+        segment = quote_name(.0)
+    )]
+    ListIndex(String),
+    /// The path continues below a file, or below a value that has no entries.
+    #[error(transparent)]
+    Scalar(crate::WrongKind),
+    #[error("the path ends at a value inside the block {0}")]
+    InsideBlock(Cid),
+    /// A position in a [`tree`] does not exist.
+    #[error("the block {cid} has no link number {number}")]
+    LinkNumber { cid: Box<Cid>, number: u32 },
+    /// A name or a page of a site leads nowhere, for the reason that its resolver gives.
+    #[error("{0}")]
+    Name(String),
+}
+
 impl Error {
-    pub fn message(text: impl Into<String>) -> Self {
-        Self::Message(text.into())
+    pub fn message(text: impl std::fmt::Display) -> Self {
+        Self::Message(text.to_string())
     }
 }
 

@@ -7,15 +7,16 @@ use std::ops::Range;
 
 use cluster_types::Cid;
 
+use super::error::shown;
 use super::pb::PbLink;
-use super::{LongCid, Value};
+use super::{Error, LongCid, Value};
 
 /// Maximum number of values and map keys in a decoded block. Every CBOR or JSON block of up to
 /// 1 MiB fits.
 pub(super) const MAX_VALUES: usize = 1 << 20;
 
 /// A callback that receives the links of a block in order. Returning an error stops the decoder.
-pub(crate) type LinkVisitor<'a> = &'a mut dyn FnMut(PbLink) -> Result<(), String>;
+pub(crate) type LinkVisitor<'a> = &'a mut dyn FnMut(PbLink) -> Result<(), Error>;
 
 /// The destination of a decoder's output.
 pub(super) enum Sink<'a> {
@@ -36,18 +37,16 @@ pub(super) struct MapBuilder {
 }
 
 /// Returns an error if a block has more than [`MAX_VALUES`] values.
-pub(super) fn check_count(n_values: usize) -> Result<(), String> {
+pub(super) fn check_count(n_values: usize) -> Result<(), Error> {
     if n_values > MAX_VALUES {
-        return Err(format!(
-            "the block exceeds the limit of {MAX_VALUES} values; read it as a raw block"
-        ));
+        return Err(Error::TooManyValues);
     }
     Ok(())
 }
 
 impl Sink<'_> {
     /// Returns a decoded link as a value, or reports it to the link callback and returns null.
-    pub(super) fn link(&mut self, cid: Cid, long: Option<LongCid>) -> Result<Value, String> {
+    pub(super) fn link(&mut self, cid: Cid, long: Option<LongCid>) -> Result<Value, Error> {
         match self {
             Self::Values(_) => Ok(Value::link(cid, long)),
             Self::Links(visit) => visit(PbLink::unnamed(cid, long)).map(|()| Value::Null),
@@ -55,7 +54,7 @@ impl Sink<'_> {
     }
 
     /// Appends a decoded item to a list, or discards the item if only links are being collected.
-    pub(super) fn push(&mut self, items: &mut Vec<Value>, item: Value) -> Result<(), String> {
+    pub(super) fn push(&mut self, items: &mut Vec<Value>, item: Value) -> Result<(), Error> {
         if let Self::Values(n_values) = self {
             *n_values += 1;
             check_count(*n_values)?;
@@ -70,11 +69,11 @@ impl Sink<'_> {
         map: &mut MapBuilder,
         key: Vec<u8>,
         value: Value,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let start = map.key_bytes.len();
         map.key_bytes.extend_from_slice(&key);
-        let end =
-            u32::try_from(map.key_bytes.len()).map_err(|_| "the keys of a map exceed 4 GiB")?;
+        let end = u32::try_from(map.key_bytes.len())
+            .map_err(|_| Error::Invalid("the keys of a map exceed 4 GiB"))?;
         map.keys.push(start as u32..end);
 
         match self {
@@ -102,7 +101,7 @@ impl MapBuilder {
     }
 
     /// Returns the map's entries. Fails if a key occurs twice.
-    pub(super) fn finish(self) -> Result<Vec<(Vec<u8>, Value)>, String> {
+    pub(super) fn finish(self) -> Result<Vec<(Vec<u8>, Value)>, Error> {
         let Self {
             mut entries,
             key_bytes,
@@ -112,10 +111,7 @@ impl MapBuilder {
         let key = |range: &Range<u32>| &key_bytes[range.start as usize..range.end as usize];
         keys.sort_unstable_by_key(key);
         if let Some(pair) = keys.windows(2).find(|pair| key(&pair[0]) == key(&pair[1])) {
-            return Err(format!(
-                "cannot repeat map key {:?}",
-                String::from_utf8_lossy(key(&pair[0]))
-            ));
+            return Err(Error::RepeatedKey(shown(key(&pair[0]))));
         }
 
         entries.shrink_to_fit();
@@ -128,7 +124,7 @@ mod tests {
     use super::super::{DAG_CBOR, DAG_JSON, cbor, decode_json, each_link, encode, value};
     use super::*;
 
-    fn links(codec: u64, block: &[u8]) -> Result<Vec<String>, String> {
+    fn links(codec: u64, block: &[u8]) -> Result<Vec<String>, Error> {
         let mut found = Vec::new();
         each_link(
             &Cid::new_v1(codec, Default::default()),
@@ -148,9 +144,9 @@ mod tests {
         block.resize(block.len() + MAX_VALUES, 0);
         block.extend([0xd8, 0x2a, 0x45, 0, 1, 0x55, 0, 0]);
         let error = value(&Cid::new_v1(DAG_CBOR, Default::default()), &block).unwrap_err();
-        assert!(error.contains("limit of 1048576 values"), "{error}");
+        assert_eq!(error, Error::TooManyValues);
         assert_eq!(links(DAG_CBOR, &block).unwrap(), ["bafkqaaa"]);
-        assert!(size_of::<Value>() <= 32);
+        assert!(size_of::<Result<Value, Error>>() <= 32);
     }
 
     #[test]

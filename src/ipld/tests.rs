@@ -7,7 +7,7 @@ fn cid(codec: u64) -> Cid {
 }
 
 /// Converts a block as `dag/put` does.
-fn convert(from: u64, to: u64, block: &[u8]) -> Result<Vec<u8>, String> {
+fn convert(from: u64, to: u64, block: &[u8]) -> Result<Vec<u8>, Error> {
     encode_block(to, &value(&cid(from), block)?)
 }
 
@@ -100,7 +100,7 @@ fn value_that_a_codec_cannot_hold_is_refused() {
         ),
     ];
     for (from, to, block, expected) in cases {
-        assert_eq!(convert(from, to, block), Err(expected.into()));
+        assert_eq!(convert(from, to, block).unwrap_err().to_string(), expected);
     }
 }
 
@@ -126,7 +126,7 @@ fn block_that_kubo_cannot_decode_is_refused_but_can_be_traversed() {
         let cid = cid(codec);
         let block = hex::decode(block).unwrap();
         let error = check(&cid, &block, &mut |_| Ok(())).unwrap_err();
-        assert!(error.contains(expected), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
         assert_eq!(value(&cid, &block), Err(error));
         assert_eq!(each_link(&cid, &block, &mut |_| Ok(())), Ok(()));
     }
@@ -140,10 +140,9 @@ fn deepest_nesting_needs_at_most_three_quarters_of_a_thread_stack() {
                 |depth| format!("{}1{}", open.repeat(depth), close.repeat(depth)).into_bytes();
             let cbor = convert(DAG_JSON, DAG_CBOR, &nested(MAX_DEPTH)).unwrap();
             assert_eq!(convert(DAG_CBOR, DAG_JSON, &cbor), Ok(nested(MAX_DEPTH)));
-            assert!(
-                convert(DAG_JSON, DAG_CBOR, &nested(MAX_DEPTH + 1))
-                    .unwrap_err()
-                    .contains("1024 levels")
+            assert_eq!(
+                convert(DAG_JSON, DAG_CBOR, &nested(MAX_DEPTH + 1)),
+                Err(Error::TooDeep("JSON"))
             );
         }
     };
@@ -161,4 +160,31 @@ fn absent_fields_of_a_dag_pb_node_are_printed_as_null() {
     pb::add_absent_fields(&mut node);
     let expected = r#"{"Data":null,"Links":[{"Hash":{"/":"bafkqaaa"},"Name":null,"Tsize":null}]}"#;
     assert_eq!(encode(DAG_JSON, &node), Ok(expected.into()));
+}
+
+#[test]
+fn errors_with_computed_parts_have_their_words() {
+    for (codec, block, expected) in [
+        (DAG_JSON, &br#""\u00zz""#[..], r"invalid escape \u00zz"),
+        (DAG_JSON, b"[1;", "expected comma or ']', got ';'"),
+        (DAG_PB, b"\x12", "unexpected EOF"),
+        (DAG_PB, b"\x00", "protobuf: invalid field number 0"),
+        (
+            DAG_JOSE,
+            b"\xa0",
+            "invalid JOSE object: missing required fields: payload",
+        ),
+    ] {
+        assert_eq!(value(&cid(codec), block).unwrap_err().to_string(), expected);
+    }
+}
+
+#[test]
+fn failed_imports_that_kubo_rewords_have_a_code() {
+    use cluster_types::api::{self, Code};
+
+    let code = |error: adder::Error| api::Error::from(error).code;
+
+    assert_eq!(code(adder::Error::NoParts), Code::NoParts);
+    assert_eq!(code(cids::Error::UnknownHash.into()), Code::UnknownHash);
 }

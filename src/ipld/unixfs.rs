@@ -4,6 +4,8 @@
 use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
 use cluster_types::Cid;
 
+use crate::Error;
+
 /// Multihash code of murmur3-x64-64, the hash function of HAMT directories.
 const HAMT_HASH: u64 = 0x22;
 
@@ -19,7 +21,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    fn from_number(number: u64) -> Result<Self, String> {
+    fn from_number(number: u64) -> Result<Self, Error> {
         match number {
             0 => Ok(Self::Raw),
             1 => Ok(Self::Directory),
@@ -27,7 +29,7 @@ impl Kind {
             3 => Ok(Self::Metadata),
             4 => Ok(Self::Symlink),
             5 => Ok(Self::Hamt),
-            other => Err(format!("unrecognized type of node: {other}")),
+            other => Err(Error::NodeType(other)),
         }
     }
 }
@@ -46,7 +48,7 @@ pub struct UnixFs {
 
 impl UnixFs {
     /// Decodes a UnixFS message.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         Self::decode_apart(bytes).map(|(message, data)| Self {
             data: data.to_vec(),
             ..message
@@ -55,7 +57,7 @@ impl UnixFs {
 
     /// Like [`UnixFs::decode`], but returns the data field as a slice, and leaves it empty in the
     /// message.
-    pub(crate) fn decode_apart(bytes: &[u8]) -> Result<(Self, &[u8]), String> {
+    pub(crate) fn decode_apart(bytes: &[u8]) -> Result<(Self, &[u8]), Error> {
         let mut kind = None;
         let mut content = &[][..];
         let mut message = Self {
@@ -88,8 +90,9 @@ impl UnixFs {
             }
         }
 
-        message.kind =
-            kind.ok_or("proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set")?;
+        message.kind = kind.ok_or(Error::Invalid(
+            "proto: required field ipfs.boxo.ipld.unixfs.pb.Data.Type not set",
+        ))?;
         Ok((message, content))
     }
 
@@ -99,7 +102,7 @@ impl UnixFs {
         bytes: &[u8],
         mode: Option<u32>,
         mtime: Option<(i64, u32)>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, Error> {
         let mut out = Vec::with_capacity(bytes.len() + 24);
         let mut fields = Fields::new(bytes);
         loop {
@@ -146,7 +149,7 @@ impl UnixFs {
 }
 
 /// Decodes a modification time into seconds and nanoseconds.
-fn decode_time(bytes: &[u8]) -> Result<(i64, u32), String> {
+fn decode_time(bytes: &[u8]) -> Result<(i64, u32), Error> {
     let mut seconds = 0;
     let mut nanos = 0;
 

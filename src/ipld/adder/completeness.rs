@@ -32,9 +32,13 @@ impl Completeness {
         self.present.insert(fingerprint);
         self.missing.remove(&fingerprint);
 
+        // An inlined block is never missing, and its own links are visited too.
         let linked = crate::each_nested_link(cid, block, &mut |link| {
             if !link.is_inline() {
-                self.require(&link.cid).map_err(|cause| cause.to_string())?;
+                let fingerprint = self.fingerprint(&link.cid);
+                if !self.present.contains(&fingerprint) {
+                    self.missing.insert(fingerprint);
+                }
             }
             Ok(())
         });

@@ -3,7 +3,7 @@
 use cluster_types::{Block, Cid};
 
 use crate::unixfs::{Kind, UnixFs};
-use crate::{DAG_PB, Value, cbor, pb};
+use crate::{DAG_PB, Error, Value, cbor, pb};
 
 /// Returns the links of a block, stopping at the first decoding error.
 pub(super) fn links(block: &Block) -> Vec<Cid> {
@@ -31,19 +31,19 @@ pub(super) fn file_size(block: &Block) -> u64 {
 }
 
 /// Decodes a DAG-CBOR map from decimal numbers to links. Trailing bytes are an error.
-pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, String> {
+pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, Error> {
     let Value::Map(entries) = cbor::decode(node, true)? else {
-        return Err("not a map".into());
+        return Err(Error::Invalid("not a map"));
     };
 
     let read = |(key, value): (Vec<u8>, Value)| {
         let key = String::from_utf8_lossy(&key);
         let number = key
             .parse()
-            .map_err(|_| format!("key {key:?} of the map is no number"))?;
+            .map_err(|_| Error::IndexKey(key.as_ref().into()))?;
         match value {
             Value::Link(cid) => Ok((number, *cid)),
-            _ => Err(format!("entry {key} of the map is no link")),
+            _ => Err(Error::IndexEntry(key.into())),
         }
     };
     entries.into_iter().map(read).collect()

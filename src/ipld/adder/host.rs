@@ -15,8 +15,12 @@ pub type Batch = Vec<Block>;
 /// before anything was pinned releases the blocks.
 #[async_trait]
 pub trait Hold: Send + Sync {
-    /// Writes blocks to the local IPFS daemon until the channel is closed.
-    async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String>;
+    /// Writes blocks to the local IPFS daemon until the channel is closed. Only the host calls this,
+    /// and the error has a type of its own, which this crate cannot name.
+    async fn store(
+        &self,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
     /// Reports that no other destination has stored the blocks of a transfer, so they must not be
     /// lost here.

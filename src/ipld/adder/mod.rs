@@ -55,7 +55,7 @@ mod transfer;
 mod tree;
 
 use cluster_types::api::phrases::NO_FILE_PARTS;
-use cluster_types::api::{self, NO_DESTINATION};
+use cluster_types::api::{self, Code, NO_DESTINATION};
 
 pub use self::chunker::check_chunker;
 pub use self::completeness::Completeness;
@@ -176,14 +176,16 @@ impl From<Error> for api::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::Api(error) => error,
-            Error::NoParts
-            | Error::NoBlocks
+            // Kubo's `add` has words of its own for these two.
+            Error::NoParts => Self::new(Code::NoParts, error),
+            Error::Cids(cids::Error::UnknownHash) => Self::new(Code::UnknownHash, error),
+            Error::NoBlocks
             | Error::NotSupported(_)
             | Error::TooDeep(_)
             | Error::PartedDirectory(_)
             | Error::TooManyEntries
             | Error::Incomplete { .. }
-            | Error::NotADirectory(_) => Self::bad_request(error.to_string()),
+            | Error::NotADirectory(_) => Self::bad_request(error),
             Error::AllDestinationsFailed(_)
             | Error::Chunker(_)
             | Error::Cids(_)
@@ -193,7 +195,7 @@ impl From<Error> for api::Error {
             | Error::Hamt(_)
             | Error::BlockTooLarge
             | Error::NoShard
-            | Error::Interrupted => Self::internal(error.to_string()),
+            | Error::Interrupted => Self::internal(error),
         }
     }
 }

@@ -106,7 +106,8 @@ impl Sharded {
             self.current.completeness.add(&block.cid, &block.data)?;
         }
 
-        let link = if self.args.host.isolates_shards() && has_links(&block) {
+        let link = if self.args.host.isolates_shards() && crate::has_links(&block.cid, &block.data)
+        {
             Cid::new_v1(crate::RAW, *block.cid.hash())
         } else {
             block.cid
@@ -384,11 +385,6 @@ impl Sharded {
             .send(ImportEvent::new(output, Imported::Other, false))
             .await;
     }
-}
-
-fn has_links(block: &Block) -> bool {
-    // The first link ends the visit with an error.
-    crate::each_link(&block.cid, &block.data, &mut |_| Err(String::new())).is_err()
 }
 
 impl Shard {

@@ -132,7 +132,7 @@ pub fn leaf_pin(leaf: &Cid) -> Pin {
 }
 
 /// Decodes a shard index node and returns its links in numeric key order.
-pub fn shard_links(node: &[u8]) -> Result<Vec<Cid>, String> {
+pub fn shard_links(node: &[u8]) -> Result<Vec<Cid>, crate::Error> {
     let mut links = decode::numbered_links(node)?;
     links.sort_by_key(|(number, _)| *number);
     Ok(links.into_iter().map(|(_, cid)| cid).collect())
@@ -269,11 +269,17 @@ mod tests {
             assert!(shard_links(&node[..end]).is_err(), "cut at {end}");
         }
         node.push(0);
-        assert!(shard_links(&node).unwrap_err().contains("after end"));
+        assert!(
+            shard_links(&node)
+                .unwrap_err()
+                .to_string()
+                .contains("after end")
+        );
         assert!(shard_links(&[0xbb, 255, 255, 255, 255, 255, 255, 255, 255]).is_err());
         assert!(
             shard_links(&[0xa1, 0x61, b'x', 1])
                 .unwrap_err()
+                .to_string()
                 .contains("\"x\"")
         );
     }

@@ -76,7 +76,7 @@ impl Editor {
 
         while let Some((own, other, level)) = pending.pop() {
             if level > MAX_LEVELS {
-                return Err(Error::message(hamt::TooDeep.to_string()));
+                return Err(Error::Decode(hamt::TooDeep.into()));
             }
 
             let mut other_slots = self.slots(other, fanout).await?;
@@ -107,12 +107,11 @@ impl Editor {
         let width = hamt::prefix_len(fanout);
         let decoded = self.source().decode(shard, move |block| {
             let mut slots = HashMap::new();
-            let visited = pb::each_link(&block, |link| {
+            pb::each_link(&block, |link| {
                 let slot = link.name.get(..width).unwrap_or_default().to_vec();
                 slots.insert(slot, hamt::listed(link, fanout)?);
                 Ok(())
-            });
-            visited.map_err(Error::Message)?;
+            })?;
             Ok(slots)
         });
         decoded.await

@@ -41,7 +41,7 @@ impl CidFormat {
     }
 
     pub fn builder(&self) -> Result<CidBuilder, Error> {
-        CidBuilder::new(self.version, &self.hash).map_err(|cause| Error::message(cause.to_string()))
+        CidBuilder::new(self.version, &self.hash).map_err(Error::message)
     }
 }
 
@@ -192,7 +192,7 @@ impl Directory {
     /// Encodes the directory and appends its blocks to `out`, with the root block last.
     pub fn write(self, cid_format: &CidFormat, out: &mut Vec<Block>) -> Result<Item, Error> {
         let nodes = adder::directory_of(self.entries, cid_format.version, &cid_format.hash)
-            .map_err(|cause| Error::message(cause.to_string()))?;
+            .map_err(Error::message)?;
         push_directory(nodes, self.mode, self.mtime, out)
     }
 }
@@ -227,9 +227,9 @@ pub fn with_meta(
     mode: Option<u32>,
     mtime: Option<(i64, u32)>,
 ) -> Result<Block, Error> {
-    let mut node = Node::decode(&block.data).map_err(Error::message)?;
+    let mut node = Node::decode(&block.data)?;
     let data = node.data.as_deref().unwrap_or_default();
-    node.data = Some(UnixFs::with_meta(data, mode, mtime).map_err(Error::message)?);
+    node.data = Some(UnixFs::with_meta(data, mode, mtime)?);
     dag_pb(&block.cid, &node)
 }
 
@@ -246,7 +246,7 @@ pub fn dag_pb(like: &Cid, node: &Node) -> Result<Block, Error> {
     })?;
 
     let cid = match like.version() {
-        cid::Version::V0 => Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()))?,
+        cid::Version::V0 => Cid::new_v0(hash).map_err(Error::message)?,
         cid::Version::V1 => Cid::new_v1(DAG_PB, hash),
     };
     Ok(Block {

@@ -88,11 +88,11 @@ impl Sharded<'_> {
             return Ok(None);
         }
 
-        let mut update = Update::new(name, self.root.fanout).map_err(Error::message)?;
+        let mut update = Update::new(name, self.root.fanout)?;
         let mut next = Some(self.cid);
         while let Some(cid) = next {
             let step = self.source.decode(cid, move |block| {
-                let next = update.descend(&block).map_err(Error::Message)?;
+                let next = update.descend(&block)?;
                 Ok((next, update, block.len()))
             });
             let n_bytes;
@@ -110,7 +110,7 @@ impl Sharded<'_> {
             item.map(|item| (item.cid, item.tsize)),
             CidFormat::of(&self.cid).builder()?,
         );
-        let nodes = nodes.map_err(|cause| Error::message(cause.to_string()))?;
+        let nodes = nodes.map_err(crate::Error::Hamt)?;
         let nodes = nodes
             .into_iter()
             .map(|node| (node.block, node.tsize))
@@ -141,14 +141,13 @@ impl Sharded<'_> {
             let read = self.source.decode(cid, move |block| {
                 let mut n_bytes = 0;
                 let mut shards = Vec::new();
-                let visited = pb::read(&block, |link| {
+                pb::read(&block, |link| {
                     match link.name.unwrap_or_default().len().saturating_sub(width) {
                         0 => shards.push(PbLink::decode(&link)?.cid),
                         name_len => n_bytes += (name_len + link.hash.len()) as u64,
                     }
                     Ok(())
-                });
-                visited.map_err(Error::Message)?;
+                })?;
                 Ok((n_bytes, shards))
             });
 

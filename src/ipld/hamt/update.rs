@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use cluster_types::Cid;
 
-use super::{Shard, TooDeep, bits, hash, prefix_len};
+use super::{INVALID_NAME, Shard, TooDeep, bits, hash, prefix_len};
 use crate::builder::{Link, Node};
 use crate::cids::CidBuilder;
-use crate::pb;
 use crate::unixfs::{Kind, UnixFs};
+use crate::{Error, pb};
 
 /// The links of a HAMT node by slot, without the slot prefix in their names. A link to a child node
 /// has no name.
@@ -27,8 +27,8 @@ pub struct Update {
 
 impl Update {
     /// Starts an update of the entry `name` in a HAMT whose root has the given fanout.
-    pub fn new(name: &[u8], fanout: u64) -> Result<Self, String> {
-        let n_bits = bits(fanout).ok_or("hamt size should be a power of two")? as usize;
+    pub fn new(name: &[u8], fanout: u64) -> Result<Self, Error> {
+        let n_bits = bits(fanout)? as usize;
         Ok(Self {
             name: name.to_vec(),
             hash: hash(name),
@@ -48,18 +48,13 @@ impl Update {
 
     /// Adds the next node of the path. Returns the CID of the node after it, or `None` if the path
     /// is complete.
-    pub fn descend(&mut self, block: &[u8]) -> Result<Option<Cid>, String> {
-        let slot = self
-            .slot(self.hash, self.path.len())
-            .map_err(|cause| cause.to_string())?;
+    pub fn descend(&mut self, block: &[u8]) -> Result<Option<Cid>, Error> {
+        let slot = self.slot(self.hash, self.path.len())?;
         let (slots, data) = decode_slots(block, self.fanout)?;
 
         let message = UnixFs::decode(data)?;
         if message.kind != Kind::Hamt || message.fanout != self.fanout {
-            return Err(format!(
-                "invalid sharded directory: a node is not a shard with {} slots",
-                self.fanout
-            ));
+            return Err(Error::NotShard(self.fanout));
         }
 
         let next = slots
@@ -144,21 +139,20 @@ impl Update {
 }
 
 /// Decodes a HAMT node into its links by slot and its UnixFS message.
-fn decode_slots(block: &[u8], fanout: u64) -> Result<(Slots, &[u8]), String> {
-    const INVALID: &str = "invalid link name in a sharded directory";
+fn decode_slots(block: &[u8], fanout: u64) -> Result<(Slots, &[u8]), Error> {
     let width = prefix_len(fanout);
 
     let mut slots = Slots::new();
     let data = pb::each_link(block, |link| {
-        let (prefix, name) = link.name.split_at_checked(width).ok_or(INVALID)?;
-        let slot = parse_slot(prefix, fanout).ok_or(INVALID)?;
+        let (prefix, name) = link.name.split_at_checked(width).ok_or(INVALID_NAME)?;
+        let slot = parse_slot(prefix, fanout).ok_or(INVALID_NAME)?;
         let link = Link {
             name: name.to_vec(),
             cid: link.cid,
             tsize: link.tsize,
         };
         if slots.insert(slot, link).is_some() {
-            return Err(INVALID.to_owned());
+            return Err(INVALID_NAME);
         }
         Ok(())
     })?;

@@ -8,7 +8,7 @@ use cluster_types::Cid;
 use futures::stream::{BoxStream, Stream};
 use futures::{StreamExt as _, stream};
 
-use self::paths::Symlinks;
+use self::paths::{MAX_SYMLINKS, Symlinks};
 use super::directory::Entries;
 use super::unixfs::{self, Entry, EntryKind};
 use super::walk::MAX_LINK_BYTES;
@@ -20,6 +20,21 @@ const MAX_DEPTH: usize = 1024;
 const MAX_PATH_BYTES: usize = 64 << 10;
 /// Maximum number of bytes of a file name quoted in an error message.
 const MAX_SHOWN_BYTES: usize = 255;
+
+/// Why an entry cannot be packed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Refusal {
+    #[error("its {0} has {1} bytes, the limit is {MAX_PATH_BYTES}")]
+    TooLong(&'static str, usize),
+    #[error("its target has a NUL byte")]
+    NulInTarget,
+    #[error("the tree is nested too deep, the limit is {MAX_DEPTH} levels")]
+    TooDeep,
+    #[error("paths through a symbolic link are not allowed, use CAR instead")]
+    ThroughSymlink,
+    #[error("the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR instead")]
+    TooManySymlinks,
+}
 
 /// What an entry that the source's filter denies does to an archive.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -163,7 +178,7 @@ impl State {
     }
 
     /// Checks an entry against the length and depth limits, and against earlier symbolic links.
-    fn check(&mut self, entry: &Entry, path: &[u8]) -> Result<(), String> {
+    fn check(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Refusal> {
         let target = match &entry.kind {
             EntryKind::Symlink(target) => Some(&target[..]),
             _ => None,
@@ -171,15 +186,12 @@ impl State {
 
         for (what, text) in [("path", path), ("target", target.unwrap_or_default())] {
             if text.len() > MAX_PATH_BYTES {
-                return Err(format!(
-                    "its {what} has {} bytes, the limit is {MAX_PATH_BYTES}",
-                    text.len()
-                ));
+                return Err(Refusal::TooLong(what, text.len()));
             }
         }
 
         if target.is_some_and(|target| target.contains(&0)) {
-            return Err("its target has a NUL byte".into());
+            return Err(Refusal::NulInTarget);
         }
 
         // The limit applies to both the number of open directories and the depth of the path. They
@@ -187,9 +199,7 @@ impl State {
         if entry.kind == EntryKind::Directory
             && self.open.len().max(paths::depth(path)) >= MAX_DEPTH
         {
-            return Err(format!(
-                "the tree is nested too deep, the limit is {MAX_DEPTH} levels"
-            ));
+            return Err(Refusal::TooDeep);
         }
 
         self.symlinks.admit(path, target)

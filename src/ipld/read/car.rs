@@ -248,9 +248,7 @@ impl Export {
                 ExportScope::Block => LinkList::new(),
                 ExportScope::All if has_filter => return with_entry_names(cid, &block),
                 ExportScope::All => LinkList::of_block(&cid, &block, ExportScope::All)?,
-                ExportScope::Entity(range) => {
-                    entity(cid, &block, &range).map_err(Error::message)?
-                }
+                ExportScope::Entity(range) => entity(cid, &block, &range)?,
             };
             Ok((false, links))
         };
@@ -314,17 +312,20 @@ fn with_entry_names(cid: Cid, block: &[u8]) -> Result<(bool, LinkList<ExportScop
     };
 
     let mut links = LinkList::new();
-    let visited = pb::each_link(block, |mut link| {
+    pb::each_link(block, |mut link| {
         link.name = link.name.get(prefix_len..).unwrap_or_default().to_vec();
         links.push(&link, ExportScope::All)
-    });
-    visited.map_err(Error::message)?;
+    })?;
     Ok((true, links))
 }
 
 /// Returns the links of a block that lead to other parts of the same UnixFS file or directory. A
 /// block that is not UnixFS has none.
-fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<ExportScope>, String> {
+fn entity(
+    cid: Cid,
+    block: &[u8],
+    range: &Range<u64>,
+) -> Result<LinkList<ExportScope>, crate::Error> {
     let mut next = LinkList::new();
     if cid.codec() != crate::DAG_PB {
         return Ok(next);

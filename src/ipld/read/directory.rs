@@ -64,7 +64,7 @@ fn search_node(
     mut lookup: Lookup,
     is_shard: bool,
 ) -> Result<Search, Error> {
-    let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
+    let data = pb::read(block, |_| Ok(()))?;
     let found = match UnixFs::decode(data.unwrap_or_default()) {
         Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => lookup.step(block, unixfs.fanout),
         Err(cause) if is_shard => Err(cause),
@@ -74,7 +74,7 @@ fn search_node(
         _ => pb::find_link(block, |other| other == name).map(|link| link.map(Listed::Entry)),
     };
 
-    Ok(match found.map_err(Error::message)? {
+    Ok(match found? {
         None => Search::Done(Child::Missing),
         Some(Listed::Entry(link)) => Search::Done(Child::Found(Box::new(link))),
         Some(Listed::Node(shard)) => Search::Below(shard, lookup),
@@ -199,7 +199,7 @@ impl Entries {
             }
 
             let mut links = LinkList::new();
-            let visited = pb::each_link(&block, |link| {
+            pb::each_link(&block, |link| {
                 let listed = if kind == Kind::Hamt {
                     hamt::listed(link, fanout)?
                 } else {
@@ -209,9 +209,7 @@ impl Entries {
                     Listed::Entry(link) => links.push(&link, Target::Entry(link.tsize)),
                     Listed::Node(cid) => links.push(&PbLink::unnamed(cid, None), Target::Shard),
                 }
-            });
-
-            visited.map_err(Error::message)?;
+            })?;
             Ok((Some(kind), links))
         });
         decoded.await

@@ -67,7 +67,7 @@ impl<T> LinkList<T> {
         let mut links = Self::new();
         let mut add =
             |link: PbLink| links.push(&PbLink::unnamed(link.cid, link.long_cid), value.clone());
-        crate::each_link(cid, block, &mut add).map_err(Error::message)?;
+        crate::each_link(cid, block, &mut add)?;
         Ok(links)
     }
 
@@ -90,7 +90,7 @@ impl<T> LinkList<T> {
     }
 
     /// Appends the CID and name of a link. Fails if the list would exceed its memory limit.
-    pub fn push(&mut self, link: &PbLink, value: T) -> Result<(), String> {
+    pub fn push(&mut self, link: &PbLink, value: T) -> Result<(), crate::Error> {
         match &link.long_cid {
             Some(long) => self.push_bytes(long, &link.name, value),
             None => self.push_bytes(&link.cid.to_bytes(), &link.name, value),
@@ -99,11 +99,10 @@ impl<T> LinkList<T> {
 
     /// Appends a link without a name.
     pub fn push_cid(&mut self, cid: &Cid, value: T) -> Result<(), Error> {
-        self.push_bytes(&cid.to_bytes(), &[], value)
-            .map_err(Error::message)
+        Ok(self.push_bytes(&cid.to_bytes(), &[], value)?)
     }
 
-    fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), String> {
+    fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), crate::Error> {
         let start = self.bytes.len();
         let name_start = start + cid.len();
         let end = name_start + name.len();
@@ -113,9 +112,7 @@ impl<T> LinkList<T> {
             // lower, because a subdirectory gets only the memory that its parent directories have
             // not used.
             let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
-            return Err(format!(
-                "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"
-            ));
+            return Err(crate::Error::TooWide(limit));
         }
 
         self.peak_bytes = self.peak_bytes.max(n_bytes);
@@ -135,8 +132,7 @@ impl<T> LinkList<T> {
         for item in links.items.into_iter().rev() {
             let cid = item.cid(&links.bytes);
             let name = item.name(&links.bytes);
-            self.push_bytes(cid, name, item.value)
-                .map_err(Error::message)?;
+            self.push_bytes(cid, name, item.value)?;
         }
         Ok(())
     }
@@ -214,7 +210,7 @@ impl<T> Item<T> {
             name: Some(self.name(bytes)),
             tsize: None,
         };
-        PbLink::decode(&raw).map_err(Error::message)
+        Ok(PbLink::decode(&raw)?)
     }
 }
 

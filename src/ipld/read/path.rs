@@ -6,15 +6,14 @@ mod text;
 
 use std::time::Duration;
 
-use cluster_types::api::phrases::NO_LINK;
 use cluster_types::go::quote::quote_name;
 use cluster_types::rpc::encoder::Encoder;
 use cluster_types::{Cid, byte_text};
 
 pub use self::text::{MAX_PATH_BYTES, Namespace, Path, check_limits, parse, parse_arg};
 use super::directory::{self, Child};
-use super::{Error, Source};
-use crate::{LongCid, Value, inline};
+use super::{Error, Missing, Source};
+use crate::{LongCid, Value, WrongKind, inline};
 
 /// Result of resolving a content path.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -132,7 +131,10 @@ enum Step {
 }
 
 fn no_link(name: &str, cid: Cid) -> Error {
-    Error::NoPath(format!("{NO_LINK} {} under {cid}", quote_name(name)))
+    Error::NoPath(Missing::Link {
+        name: name.to_owned(),
+        cid: Box::new(cid),
+    })
 }
 
 /// Builds the error for a path segment that cannot be resolved in a value. Messages match
@@ -140,27 +142,27 @@ fn no_link(name: &str, cid: Cid) -> Error {
 fn segment_error(current: &Value, segment: &str, cid: Cid) -> Error {
     let kind = current.kind();
     match current {
-        Value::List(_) if segment.parse::<i64>().is_err() => Error::NoPath(format!(
-            "invalid segment for lookup on a list: {0}: strconv.ParseInt: parsing {0}: invalid \
-             syntax",
-            quote_name(segment)
-        )),
+        Value::List(_) if segment.parse::<i64>().is_err() => {
+            Error::NoPath(Missing::ListIndex(segment.to_owned()))
+        }
         Value::Map(_) | Value::List(_) => no_link(segment, cid),
         _ => wrong_kind(kind, kind),
     }
 }
 
-fn wrong_kind(node: &str, kind: &str) -> Error {
-    Error::NoPath(format!(
-        "func called on wrong kind: \"LookupBySegment\" called on a {node} node (kind: {kind}), \
-         but only makes sense on map or list"
-    ))
+fn wrong_kind(node: &'static str, kind: &'static str) -> Error {
+    Error::NoPath(Missing::Scalar(WrongKind {
+        method: "LookupBySegment",
+        node,
+        kind,
+        wanted: "map or list",
+    }))
 }
 
 /// Follows path segments through the IPLD value of one block, until it reaches a link or the end of
 /// the path.
 fn resolve_in_block(cid: Cid, block: &[u8], segments: &[String]) -> Result<Step, Error> {
-    let value = crate::value(&cid, block).map_err(Error::message)?;
+    let value = crate::value(&cid, block)?;
 
     let mut current = &value;
     for (at, segment) in segments.iter().enumerate() {

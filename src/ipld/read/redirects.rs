@@ -15,6 +15,22 @@ const MAX_TARGET_BYTES: usize = 4 * MAX_PATH_BYTES;
 const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
 const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
 
+/// Why a `_redirects` file or one of its rules is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("redirects file size cannot exceed {MAX_BYTES} bytes")]
+    TooLarge,
+    #[error("missing 'to' path: {0:?}")]
+    TooFewFields(String),
+    #[error("must match format 'from to [status]': {0:?}")]
+    TooManyFields(String),
+    /// The name of a field, the rule that it breaks, and its text.
+    #[error("parsing {0}: {1}: {2:?}")]
+    Field(&'static str, &'static str, String),
+    #[error("the target of a rule exceeds the limit of {MAX_TARGET_BYTES} bytes")]
+    TargetTooLong,
+}
+
 /// One rule (line) of a `_redirects` file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
@@ -24,11 +40,9 @@ pub struct Rule {
 }
 
 /// Parses a `_redirects` file.
-pub fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
+pub fn parse(bytes: &[u8]) -> Result<Vec<Rule>, Error> {
     if bytes.len() > MAX_BYTES {
-        return Err(format!(
-            "redirects file size cannot exceed {MAX_BYTES} bytes"
-        ));
+        return Err(Error::TooLarge);
     }
 
     let text = String::from_utf8_lossy(bytes);
@@ -39,22 +53,20 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Rule>, String> {
     lines.map(rule).collect()
 }
 
-fn rule(line: &str) -> Result<Rule, String> {
+fn rule(line: &str) -> Result<Rule, Error> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let (from, to, status) = match fields[..] {
         [from, to] => (from, to, None),
         [from, to, status] => (from, to, Some(status)),
-        [] | [_] => return Err(format!("missing 'to' path: {line:?}")),
-        _ => return Err(format!("must match format 'from to [status]': {line:?}")),
+        [] | [_] => return Err(Error::TooFewFields(line.into())),
+        _ => return Err(Error::TooManyFields(line.into())),
     };
 
-    check_source(from).map_err(|why| format!("parsing 'from': {why}: {from:?}"))?;
-    check_target(to).map_err(|why| format!("parsing 'to': {why}: {to:?}"))?;
+    check_source(from).map_err(|why| Error::Field("'from'", why, from.into()))?;
+    check_target(to).map_err(|why| Error::Field("'to'", why, to.into()))?;
     let status = match status {
         None => 301,
-        Some(text) => {
-            parse_status(text).map_err(|why| format!("parsing status: {why}: {text:?}"))?
-        }
+        Some(text) => parse_status(text).map_err(|why| Error::Field("status", why, text.into()))?,
     };
 
     Ok(Rule {
@@ -106,7 +118,7 @@ fn parse_status(text: &str) -> Result<u16, &'static str> {
 impl Rule {
     /// Returns the rule's target if `path` matches. The target is a URL for a 3xx status, and a
     /// website path otherwise.
-    pub fn apply(&self, path: &str) -> Option<Result<String, String>> {
+    pub fn apply(&self, path: &str) -> Option<Result<String, Error>> {
         let mut captured: Vec<(&str, &str)> = Vec::new();
         let mut rest = Some(path.trim_end_matches('/'));
         let mut segments = self.from.trim_end_matches('/').split('/').peekable();
@@ -143,7 +155,7 @@ impl Rule {
 
     /// Substitutes the captured segments into the target in one pass, so that captured text is
     /// never expanded again.
-    fn expand_target(&self, captured: &[(&str, &str)]) -> Result<String, String> {
+    fn expand_target(&self, captured: &[(&str, &str)]) -> Result<String, Error> {
         let is_url = (300..400).contains(&self.status);
         // A path has no query or fragment. They are removed first, because captured text may
         // contain `?` or `#`.
@@ -178,9 +190,7 @@ impl Rule {
         }
 
         if out.len() + rest.len() > MAX_TARGET_BYTES {
-            return Err(format!(
-                "the target of a rule exceeds the limit of {MAX_TARGET_BYTES} bytes"
-            ));
+            return Err(Error::TargetTooLong);
         }
         Ok(out + rest)
     }
@@ -239,14 +249,10 @@ mod tests {
             ("/a /b 301!", "forced redirects"),
             ("/a /b 418", "status code is not supported: \"418\""),
         ] {
-            let refused = parse(line.as_bytes()).unwrap_err();
+            let refused = parse(line.as_bytes()).unwrap_err().to_string();
             assert!(refused.contains(expected), "{line}: {refused}");
         }
-        assert!(
-            parse(&[b'#'; MAX_BYTES + 1])
-                .unwrap_err()
-                .contains("cannot exceed 65536 bytes")
-        );
+        assert_eq!(parse(&[b'#'; MAX_BYTES + 1]), Err(Error::TooLarge));
         assert!(parse(&[b'#'; MAX_BYTES]).unwrap().is_empty());
     }
 }

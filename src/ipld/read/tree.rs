@@ -16,7 +16,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use super::car::section;
 use super::unixfs::{self, Entry};
 use super::walk::{LinkList, Walk};
-use super::{Error, Source};
+use super::{Error, Missing, Source};
 use crate::hamt::{self, Listed};
 use crate::pb::{self, PbLink};
 use crate::unixfs::Kind;
@@ -208,10 +208,10 @@ impl Tree {
 
             self.walk.source.record_progress();
             if self.read(&step).await?.n_links <= *number as usize {
-                return Err(Error::NoPath(format!(
-                    "the block {} has no link number {number}",
-                    step.cid
-                )));
+                return Err(Error::NoPath(Missing::LinkNumber {
+                    cid: Box::new(step.cid),
+                    number: *number,
+                }));
             }
 
             for _ in 0..*number {
@@ -246,7 +246,7 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
     let mut links = LinkList::new();
     if cid.codec() == DAG_PB && kind != Kind::Symlink {
         let depth = place.depth + u16::from(place.role == Role::Entry && !is_file);
-        let visited = pb::each_link(&block, |link| {
+        pb::each_link(&block, |link| {
             let (role, link) = classify(link, kind, fanout)?;
             let below = Place {
                 role,
@@ -255,8 +255,7 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
                 number: links.n_links() as u32,
             };
             links.push(&link, below)
-        });
-        visited.map_err(Error::message)?;
+        })?;
     }
 
     let part = Part {
@@ -270,7 +269,7 @@ fn open(cid: Cid, place: Place, block: Bytes) -> Result<(Part, LinkList<Place>),
 
 /// Returns what the target of a link is to a node of the given kind. Only the link to an entry
 /// keeps a name.
-fn classify(link: PbLink, kind: Kind, fanout: u64) -> Result<(Role, PbLink), String> {
+fn classify(link: PbLink, kind: Kind, fanout: u64) -> Result<(Role, PbLink), crate::Error> {
     Ok(match kind {
         Kind::Directory => (Role::Entry, link),
         Kind::Hamt => {

@@ -148,15 +148,14 @@ pub fn check_codec(cid: &Cid) -> Result<(), Error> {
 
 /// Decodes the UnixFS message in a dag-pb block.
 pub fn decode(block: &[u8]) -> Result<UnixFs, Error> {
-    let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
-    UnixFs::decode(data.unwrap_or_default()).map_err(Error::message)
+    let data = pb::read(block, |_| Ok(()))?;
+    Ok(UnixFs::decode(data.unwrap_or_default())?)
 }
 
 /// Like [`decode`], but returns the data field without copying it.
 pub(super) fn decode_apart(block: &Bytes) -> Result<(UnixFs, Bytes), Error> {
-    let message = pb::read(block, |_| Ok(())).map_err(Error::message)?;
-    let (unixfs, data) =
-        UnixFs::decode_apart(message.unwrap_or_default()).map_err(Error::message)?;
+    let message = pb::read(block, |_| Ok(()))?;
+    let (unixfs, data) = UnixFs::decode_apart(message.unwrap_or_default())?;
     Ok((unixfs, block.slice_ref(data)))
 }
 
@@ -165,12 +164,11 @@ pub(super) fn decode_apart(block: &Bytes) -> Result<(UnixFs, Bytes), Error> {
 pub fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
     let mut n_links = 0;
     let mut tsize = block.len() as u64;
-    let counted = pb::read(block, |link| {
+    pb::read(block, |link| {
         n_links += 1;
         tsize = tsize.saturating_add(link.tsize.unwrap_or_default());
         Ok(())
-    });
-    counted.map_err(Error::message)?;
+    })?;
     Ok((n_links, tsize))
 }
 
@@ -331,19 +329,17 @@ fn open(
     let mut start = position.start.saturating_add(data.len() as u64);
     let mut sizes = unixfs.block_sizes.iter();
     let mut children = LinkList::new();
-    let visited = pb::each_link(block, |link| {
+    pb::each_link(block, |link| {
         if position.depth == MAX_DEPTH {
-            return Err(format!(
-                "{cid} is nested too deep: the limit for a file is {MAX_DEPTH} levels"
-            ));
+            return Err(crate::Error::FileTooDeep(Box::new(*cid), MAX_DEPTH));
         }
 
         let size = sizes
             .next()
-            .ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
+            .ok_or_else(|| crate::Error::NoPartSizes(Box::new(*cid)))?;
         let end = start
             .checked_add(*size)
-            .ok_or_else(|| format!("{cid} has more bytes than there are"))?;
+            .ok_or_else(|| crate::Error::FileTooLarge(Box::new(*cid)))?;
 
         let is_needed = match size {
             0 => (range.start..=range.end).contains(&start),
@@ -359,8 +355,7 @@ fn open(
         }
         start = end;
         Ok(())
-    });
-    visited.map_err(Error::message)?;
+    })?;
 
     // Only the root's `filesize` matters, because the offset of every other node comes from its
     // parent.

@@ -10,11 +10,12 @@ use std::collections::HashSet;
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use sha2::{Digest as _, Sha256};
 
+use super::Refusal;
 use crate::read::walk::Fingerprint;
 
 /// Maximum number of symbolic links in one archive, because each is kept in memory until the
 /// archive ends.
-const MAX_SYMLINKS: usize = 1_000_000;
+pub(super) const MAX_SYMLINKS: usize = 1_000_000;
 /// Error message for a path that escapes the archive's root. Go: boxo `files/tarwriter.go`.
 const OUTSIDE: &str = "relative UnixFS paths outside the root are not allowed, use CAR instead";
 
@@ -75,7 +76,7 @@ pub(super) struct Symlinks {
 impl Symlinks {
     /// Rejects a path that passes through an earlier symbolic link of the archive. If `target` is
     /// given, records the entry as a symbolic link.
-    pub(super) fn admit(&mut self, path: &[u8], target: Option<&[u8]>) -> Result<(), String> {
+    pub(super) fn admit(&mut self, path: &[u8], target: Option<&[u8]>) -> Result<(), Refusal> {
         if self.paths.is_empty() && target.is_none() {
             return Ok(());
         }
@@ -106,19 +107,15 @@ impl Symlinks {
             }
 
             if self.paths.contains(&exact) || self.paths.contains(&folded) {
-                return Err(
-                    "paths through a symbolic link are not allowed, use CAR instead".into(),
-                );
+                return Err(Refusal::ThroughSymlink);
             }
         }
         Ok(())
     }
 
-    fn record(&mut self, symlink: Fingerprint) -> Result<(), String> {
+    fn record(&mut self, symlink: Fingerprint) -> Result<(), Refusal> {
         if self.paths.len() == MAX_SYMLINKS {
-            return Err(format!(
-                "the tree exceeds the limit of {MAX_SYMLINKS} symbolic links, use CAR instead"
-            ));
+            return Err(Refusal::TooManySymlinks);
         }
 
         self.paths.insert(symlink);
@@ -212,13 +209,8 @@ mod tests {
             "r/D/CAFE\u{301}/x",
             "r/Doc/x",
         ] {
-            assert!(
-                links
-                    .admit(path.as_bytes(), None)
-                    .unwrap_err()
-                    .contains("symbolic link"),
-                "{path}"
-            );
+            let admitted = links.admit(path.as_bytes(), None);
+            assert_eq!(admitted, Err(Refusal::ThroughSymlink), "{path}");
         }
         assert!(links.admit(b"r/link/other", Some(b"x")).is_err());
         for path in ["r/linked", "r/d/link", "r/d/cafe", "r/doc/x"] {

@@ -113,7 +113,8 @@ fn strict(text: &str) -> Result<Path, Error> {
             .map(|inlined| (inlined.0.cid, Some(Box::new(inlined))))
             .ok_or(cause),
     });
-    let ContentPath { segments, root, .. } = path.map_err(Error::BadPath)?;
+    let ContentPath { segments, root, .. } =
+        path.map_err(|cause| Error::BadPath(cause.to_string()))?;
 
     let rest = segments[2..]
         .iter()
