@@ -723,7 +723,7 @@ fn log_loaded(state: &core::State, db: &Db, trusts_all: bool) -> Result<(), stor
 }
 
 fn check_size(value: &[u8]) -> Result<(), Error> {
-    crdt_pb::check_value_size(value.len()).map_err(Error::Message)
+    crdt_pb::check_value_size(value.len()).map_err(state::consensus::import::message)
 }
 
 /// Tells the network which peers get the resources that it reserves for trusted peers.

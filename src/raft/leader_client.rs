@@ -56,8 +56,9 @@ impl DeliveryError {
     /// effect.
     pub(super) fn into_error(self) -> Error {
         match self {
-            Self::NotSent(cause) => Error::not_applied(&cause.to_string()),
-            Self::NoReply(cause) | Self::Refused(cause) => Error::in_doubt(&cause.to_string()),
+            Self::NotSent(cause) => Error::not_applied(cause),
+            // A refusal is about the last attempt. An earlier one may have reached a log.
+            Self::NoReply(cause) | Self::Refused(cause) => Error::InDoubt(cause.to_string()),
         }
     }
 }
@@ -112,6 +113,8 @@ impl LeaderClient {
     /// Returns the commit index from a leader whose leadership a quorum confirmed after this call
     /// started.
     async fn read_index(&self, deadline: Instant) -> Result<u64, LeaderError> {
+        // A round that is already running may have been confirmed before a write that this caller
+        // must see. So the count is taken before the wait, and only a later round is shared.
         let n_earlier = self.read_barrier.rounds.lock().n_started;
         let _permit = self.read_barrier.round_permit.acquire().await;
         let round = {
@@ -183,6 +186,7 @@ impl LeaderClient {
         let mut was_sent = false;
 
         while let Some(leader) = self.leader(deadline).await {
+            // This is set before the attempt, because one that times out may have arrived.
             was_sent = true;
             let started_at = Instant::now();
             let pending = self.send_once(leader, request.clone());
@@ -200,6 +204,7 @@ impl LeaderClient {
             };
 
             let failure = match response {
+                // Without the wait, the loop would ask the same member again at once.
                 Ok(Reply::NotLeader(_)) => {
                     self.local
                         .wait_for_leader(Some(leader), self.retry_delay.min(time_left(deadline)))
@@ -275,6 +280,7 @@ impl LeaderClient {
             }
         };
 
+        // A reply that is ready wins over the news of an election, because it settles the outcome.
         tokio::select! {
             biased;
             response = response => response,

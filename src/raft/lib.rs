@@ -628,7 +628,7 @@ impl Consensus for Raft {
             .client
             .catch_up()
             .await
-            .map_err(|cause| Error::not_applied(&cause.to_string()))
+            .map_err(Error::not_applied)
     }
 
     async fn wait_for_pending_writes(&self) {

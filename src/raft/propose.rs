@@ -144,17 +144,16 @@ impl Proposals {
         };
 
         let Some(index) = response.map_err(DeliveryError::into_error)? else {
-            self.client
-                .catch_up()
-                .await
-                .map_err(|cause| DeliveryError::NotSent(cause).into_error())?;
+            // The caller will read the pin again, and must then find the write that came first.
+            // Nothing of its own was committed, so a failure here leaves no doubt.
+            self.client.catch_up().await.map_err(Error::not_applied)?;
             return Ok(false);
         };
 
         self.client
             .wait_applied(index)
             .await
-            .map_err(|cause| Error::not_visible(&cause.to_string()))?;
+            .map_err(|cause| Error::NotVisible(cause.to_string()))?;
         operation::note_quorum(true);
         Ok(true)
     }
@@ -168,6 +167,7 @@ impl Proposals {
             LeaderError::Shutdown
         };
 
+        // `fill_batch` swaps the same flag, so exactly one of the two gets the write.
         let was_sent = is_claimed.swap(true, Ordering::SeqCst);
         DeliveryError::without_reply(cause, was_sent)
     }
@@ -178,6 +178,8 @@ impl Proposals {
         let client = &self.client;
         let batches = &self.batches;
         let _permit = batches.deciding.acquire().await;
+        // Each batch in flight holds a permit until it has recorded its outcome, so the counters
+        // below cover all earlier batches.
         drop(batches.permits.acquire_many(MAX_BATCHES).await);
 
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
@@ -248,6 +250,8 @@ async fn collect(
         let Ok(permit) = Arc::clone(&batches.permits).acquire_owned().await else {
             return;
         };
+        // No write is claimed before a leader is known. One that times out until then is therefore
+        // reported as not applied, instead of as in doubt.
         if first.respond_to.is_closed() || client.leader(first.deadline).await.is_none() {
             continue;
         }
@@ -295,6 +299,7 @@ async fn fill_batch(
     let mut n_bytes = 0;
     let until = Instant::now() + last.linger();
 
+    // The first write is taken whatever its size, or a large one would never be sent.
     let mut candidate = Some(first);
     while let Some(write) =
         candidate.take_if(|write| n_bytes == 0 || n_bytes + write.change.len() <= MAX_BATCH_BYTES)
@@ -367,12 +372,15 @@ async fn propose(
             batch.push(&write.change);
         }
         let local = &client.local;
+        // Members skip a batch whose base is far behind its entry, as a duplicate that they may
+        // have forgotten. So the base is the latest commit that this node has heard of.
         let base = local.contact.committed().max(*local.applied.borrow());
         let request = Request::Propose(batch.finish(&rng::bytes(), base));
 
         let (_, reply) = client.deliver_by(request, deadline).await?;
         let holds = match reply {
             Reply::Index(index) => return Ok(Some(index)),
+            // At least one write must leave, so that the loop ends.
             Reply::Replaced(holds) if holds.len() == writes.len() && holds.contains(&false) => {
                 holds
             }

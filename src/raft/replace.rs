@@ -70,7 +70,7 @@ impl LeaderClient {
             .map_err(DeliveryError::into_error)?;
         let replaced = match reply {
             Reply::Replaced(replaced) if replaced.len() == replacements.len() => replaced,
-            other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
+            other => return Err(Error::InDoubt(format!("unexpected reply {other:?}"))),
         };
         operation::note_quorum(true);
 
@@ -80,13 +80,13 @@ impl LeaderClient {
         let is_committed = replaced.contains(&true);
         if leader != self.local.peer || !is_committed {
             let error = if is_committed {
-                Error::not_visible
+                Error::NotVisible
             } else {
-                Error::in_doubt
+                Error::InDoubt
             };
             self.catch_up()
                 .await
-                .map_err(|cause| error(&cause.to_string()))?;
+                .map_err(|cause| error(cause.to_string()))?;
         }
         Ok(replaced)
     }
@@ -104,6 +104,8 @@ impl RaftNode {
             return self.write(batch).await;
         }
 
+        // Conditions are checked on the leader and not when the entry is applied. The permit lasts
+        // until the batch is written, so that no other write can come in between.
         let (_permit, last) = match self.exclude_proposals().await {
             Ok(excluded) => excluded,
             Err(refusal) => return refusal,
@@ -140,6 +142,8 @@ impl RaftNode {
 
             let stored = self.pinset.stored(&cid)?;
             let found = Condition::of(stored.as_ref().map(|stored| &stored.bytes[..]));
+            // The pinset does not show the earlier writes of this batch, so a condition that
+            // follows one of them cannot be checked, and fails.
             let is_first = written.insert(cid);
             holds.push(
                 condition

@@ -191,11 +191,14 @@ impl StateMachine {
     async fn install(&mut self, header: &SnapshotHeader) -> Result<(), Error> {
         let directory = self.disk.directory();
         let merge = Arc::new(Mutex::new(Merge::open(&directory, self.indexer.clone())?));
+        // The bulk load ends even after a failure, because the index stays suspended until then.
         let merged = self.merge(&merge).await;
         let last_event = merge.lock().bulk.end();
         self.send(last_event).await;
         merged?;
 
+        // The mark of the installation is cleared in the transaction that stores the metadata.
+        // After a crash before it, `open` merges the file again.
         let last = header.last;
         let members = header.membership.clone();
         let recent = header.recent.clone();
@@ -341,6 +344,7 @@ impl RaftStateMachine<Types> for StateMachine {
             .await
             .map_err(storage_error)?;
 
+        // Nothing is announced before the commit, so whoever is woken finds the entries applied.
         self.gate.learn_cluster_id(first);
         if let Some(history) = term_history {
             self.gate.set_term_history(history);
@@ -379,6 +383,8 @@ impl RaftStateMachine<Types> for StateMachine {
 
         self.term_history.extend_to(last, &snapshot.term_history);
 
+        // The merge takes many transactions. The file is kept and the mark is stored before the
+        // first one, so that a restart can finish a pinset that is half merged.
         let file = snapshot.into_file().await.map_err(storage_error)?;
         snapshot::persist(&file, &self.disk.directory()).map_err(storage_error)?;
         let encoded = encode_snapshot_header(&header);

@@ -223,6 +223,7 @@ impl Worker {
             let stops_at = group
                 .iter()
                 .position(|command| matches!(command, Cmd::Stop));
+            // The commands before a stop are still written, and those after it are refused.
             let late = stops_at.map(|at| group.split_off(at));
 
             if !group.is_empty() {
@@ -258,6 +259,8 @@ impl Worker {
         let resumes_at = self.paused_until.unwrap_or_else(Instant::now);
         // DAG nodes of other peers must wait while a snapshot is being merged.
         let can_merge = !is_paused && !self.state.is_merging_snapshot();
+        // While there is a backlog, arrivals stay in their bounded channel, which slows the
+        // fetcher.
         let takes_arrivals = can_merge && self.replication.backlog.is_empty();
         let has_more = self.has_more();
         let repair = Arc::clone(&self.repair);
@@ -288,6 +291,8 @@ impl Worker {
     }
 
     fn on_stop(&mut self, late: Vec<Cmd>) {
+        // The channel is closed before it is drained, so that no command is left without a
+        // response.
         self.commands.close();
         let queued = std::iter::from_fn(|| self.commands.try_recv().ok()).collect::<Vec<_>>();
         for command in late.into_iter().chain(queued) {
@@ -307,6 +312,7 @@ impl Worker {
         match self.write(&group) {
             Ok(mut done) => {
                 let mut replaced = std::mem::take(&mut done.replaced).into_iter();
+                // The events are queued before any caller learns that its write has succeeded.
                 self.publish(done);
                 for command in group {
                     respond(command, Ok(()), Some(&mut replaced));
@@ -430,6 +436,7 @@ impl Worker {
         }
 
         for event in done.into_events() {
+            // A full channel holds up the next transaction, because no event may be dropped.
             if self.events.blocking_send(event).is_err() {
                 return;
             }
@@ -516,6 +523,7 @@ impl<'a> GroupWriter<'a> {
     fn execute(&mut self, command: &'a Cmd) -> Result<(), core::Error> {
         match command {
             Cmd::Write { key, value, .. } => self.write(key, value.as_deref())?,
+            // The timer may be that of a batch which has been committed for its size since.
             Cmd::BatchAge(at) if self.due == Some(*at) && *self.n_batched > 0 => {
                 self.commit_batch("max age")?;
             }

@@ -6,6 +6,7 @@ pub mod import;
 pub mod operation;
 
 use async_trait::async_trait;
+use cluster_types::api::{NOT_APPLIED, PARTLY_APPLIED};
 use cluster_types::{Cid, Claim, PeerId, Pin, RaftHealth};
 use wire::edit::PinVersion;
 
@@ -107,6 +108,20 @@ pub enum Error {
     /// The local database failed.
     #[error("{0}")]
     Store(#[from] store::Error),
+    /// The write failed before it reached any leader.
+    #[error("{cause}; {}", if *has_earlier_writes { PARTLY_APPLIED } else { NOT_APPLIED })]
+    NotApplied {
+        /// Why it failed.
+        cause: String,
+        /// Whether the same request has written something before.
+        has_earlier_writes: bool,
+    },
+    /// The write has an unknown outcome, because a leader may have it in its log.
+    #[error("{0}; the write may still take effect")]
+    InDoubt(String),
+    /// The write was committed, but this peer did not apply it in time.
+    #[error("{0}; the write was committed, but is not visible on this peer yet")]
+    NotVisible(String),
 }
 
 /// A protocol by which the peers replicate the pinset.

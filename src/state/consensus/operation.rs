@@ -8,22 +8,15 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use cluster_types::api::{NOT_APPLIED, PARTLY_APPLIED};
 use tokio::time::Instant;
 
 use super::Error;
-
-const IN_DOUBT: &str = "the write may still take effect";
-const NOT_VISIBLE: &str = "the write was committed, but is not visible on this peer yet";
 
 /// Each consensus step of a request gets at least the timeout divided by this number, even if
 /// earlier calls to the IPFS daemon have used up the request's time.
 const MIN_STEP_DIVISOR: u32 = 3;
 
 /// What has become of a write that failed.
-///
-/// [`Error`] has no variant for this, so the outcome is the end of its message. Put
-/// context in front of such a message. Text behind it would turn the outcome into `NotApplied`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteOutcome {
     /// The write has not taken effect, and never will.
@@ -81,35 +74,24 @@ pub fn note_quorum(is_write: bool) {
 
 impl Error {
     /// Creates the error for a write that failed before it reached any leader.
-    pub fn not_applied(cause: &str) -> Self {
-        let has_written = OPERATION
+    pub fn not_applied(cause: impl std::fmt::Display) -> Self {
+        // Outside of a request there is no earlier write that the caller could have in mind.
+        let has_earlier_writes = OPERATION
             .try_with(|operation| operation.get().has_written)
             .unwrap_or(false);
-        let suffix = if has_written {
-            PARTLY_APPLIED
-        } else {
-            NOT_APPLIED
-        };
 
-        Self::Message(format!("{cause}; {suffix}"))
+        Self::NotApplied {
+            cause: cause.to_string(),
+            has_earlier_writes,
+        }
     }
 
-    /// Creates the error for a write with an unknown outcome: a leader may have it in its log.
-    pub fn in_doubt(cause: &str) -> Self {
-        Self::Message(format!("{cause}; {IN_DOUBT}"))
-    }
-
-    /// Creates the error for a write that was committed, but that this peer did not apply in time.
-    pub fn not_visible(cause: &str) -> Self {
-        Self::Message(format!("{cause}; {NOT_VISIBLE}"))
-    }
-
-    /// Returns what has become of the write that failed. No other code reads that from a message.
-    pub fn write_outcome(&self) -> WriteOutcome {
+    /// Returns what has become of the write that failed.
+    pub const fn write_outcome(&self) -> WriteOutcome {
         match self {
-            Self::Message(text) if text.ends_with(IN_DOUBT) => WriteOutcome::InDoubt,
-            Self::Message(text) if text.ends_with(NOT_VISIBLE) => WriteOutcome::NotVisible,
-            Self::Message(_) | Self::Store(_) => WriteOutcome::NotApplied,
+            Self::InDoubt(_) => WriteOutcome::InDoubt,
+            Self::NotVisible(_) => WriteOutcome::NotVisible,
+            Self::NotApplied { .. } | Self::Message(_) | Self::Store(_) => WriteOutcome::NotApplied,
         }
     }
 
@@ -126,38 +108,34 @@ impl Error {
 mod tests {
     use super::*;
 
-    /// Returns an error of each outcome. The cause quotes another outcome, which must not count.
-    fn errors() -> [(Error, WriteOutcome); 3] {
-        let cause = format!("an earlier attempt: {IN_DOUBT}");
-        [
-            (Error::not_applied(&cause), WriteOutcome::NotApplied),
-            (Error::in_doubt(&cause), WriteOutcome::InDoubt),
-            (Error::not_visible(&cause), WriteOutcome::NotVisible),
-        ]
-    }
-
     #[test]
-    fn an_error_has_the_outcome_that_it_was_created_with() {
-        for (error, outcome) in errors() {
+    fn the_variant_decides_the_outcome_whatever_the_cause_says() {
+        let cause = Error::InDoubt("an earlier attempt".into()).to_string();
+
+        for (error, outcome) in [
+            (Error::not_applied(&cause), WriteOutcome::NotApplied),
+            (Error::InDoubt(cause.clone()), WriteOutcome::InDoubt),
+            (Error::NotVisible(cause.clone()), WriteOutcome::NotVisible),
+            (Error::Message(cause), WriteOutcome::NotApplied),
+        ] {
             assert_eq!(error.write_outcome(), outcome);
             assert_eq!(error.may_take_effect(), outcome != WriteOutcome::NotApplied);
         }
     }
 
-    #[test]
-    fn the_outcome_survives_being_passed_on_as_text_with_context_in_front() {
-        for (error, outcome) in errors() {
-            let passed_on = Error::Message(format!("asking the leader: {error}"));
+    #[tokio::test]
+    async fn an_error_says_if_its_request_has_written_before() {
+        use cluster_types::api::{NOT_APPLIED, PARTLY_APPLIED};
 
-            assert_eq!(passed_on.write_outcome(), outcome);
-        }
-    }
+        let request = operation(async {
+            note_quorum(false);
+            let first = Error::not_applied("no leader");
+            note_quorum(true);
+            (first, Error::not_applied("no leader"))
+        });
+        let (first, later) = request.await;
 
-    #[test]
-    fn other_errors_mean_that_nothing_was_written() {
-        let store = Error::Store(store::Error::Database(IN_DOUBT.to_owned()));
-
-        assert_eq!(store.write_outcome(), WriteOutcome::NotApplied);
-        assert!(!Error::Message("no leader".into()).may_take_effect());
+        assert_eq!(first.to_string(), format!("no leader; {NOT_APPLIED}"));
+        assert_eq!(later.to_string(), format!("no leader; {PARTLY_APPLIED}"));
     }
 }
