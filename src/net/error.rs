@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use cluster_types::api::failure::dial::{BANNED, NO_ANSWER};
 use cluster_types::{Cid, Multiaddr, PeerId};
 
 use super::MAX_COMMANDS;
+use super::worker::offence;
 
 /// An error of a network operation.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +74,7 @@ pub enum Error {
         /// The peer that was dialled.
         peer: PeerId,
         /// Why the peer could not be dialled.
-        reason: String,
+        reason: DialReason,
     },
     /// The caller tried to open a stream to the local peer.
     #[error("cannot open a stream to ourselves")]
@@ -86,7 +88,7 @@ pub enum Error {
         reason: String,
     },
     /// Opening a stream to a peer timed out.
-    #[error("cannot open a stream to {peer}: {protocols}: no answer in {limit:?}")]
+    #[error("cannot open a stream to {peer}: {protocols}: {NO_ANSWER} in {limit:?}")]
     OpenTimeout {
         /// The remote peer.
         peer: PeerId,
@@ -138,4 +140,51 @@ pub enum Error {
     /// The peer is shutting down.
     #[error("the network has stopped")]
     Stopped,
+}
+
+impl Error {
+    /// Returns why a dial failed, or `None` if this is not an [`Error::Dial`].
+    pub const fn dial_failure(&self) -> Option<DialFailure> {
+        let Self::Dial { reason, .. } = self else {
+            return None;
+        };
+
+        Some(match reason {
+            DialReason::NoAddresses => DialFailure::NoAddresses,
+            DialReason::WrongPeer(..) => DialFailure::WrongPeer,
+            DialReason::ToSelf | DialReason::Banned(_) | DialReason::Other(_) => DialFailure::Other,
+        })
+    }
+}
+
+/// Why a peer could not be dialled. All callers that wait for one attempt get a clone. API clients
+/// see the text, so it follows go-libp2p's wording as far as possible.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum DialReason {
+    /// No address of the peer is known.
+    #[error("no addresses")]
+    NoAddresses,
+    /// This other peer has answered at this address. The words are those of libp2p.
+    #[error("Dial error: Unexpected peer ID {0} at {1:?}.")]
+    WrongPeer(Box<PeerId>, Multiaddr),
+    /// The peer is the local one.
+    #[error("it is this peer")]
+    ToSelf,
+    /// The peer is banned for this many more seconds.
+    #[error("it is {BANNED} for another {0} s, because it {offence}", offence = offence())]
+    Banned(u64),
+    /// What libp2p or the transports have reported, with a line for each address.
+    #[error("{0}")]
+    Other(String),
+}
+
+/// The kinds of [`DialReason`] that callers treat differently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DialFailure {
+    /// No address of the peer is known.
+    NoAddresses,
+    /// A peer with another ID answered at the address.
+    WrongPeer,
+    /// Any other failure, such as a refused connection or a failed handshake.
+    Other,
 }

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use cluster_types::Multiaddr;
+use cluster_types::api::failure::dial::ADDRESS_FILTERS;
 
 use super::addrs;
 
@@ -24,7 +25,7 @@ pub struct AddressFilter {
 
 /// The error of a dial that the filter has refused.
 #[derive(Debug, thiserror::Error)]
-#[error("{ip} is in the range {range} of ipfs_connector.network.address_filters")]
+#[error("{ip} is in the range {range} of ipfs_connector.network.{ADDRESS_FILTERS}")]
 pub struct Filtered {
     ip: IpAddr,
     range: Multiaddr,

@@ -38,7 +38,7 @@ use super::plan::CLUSTER_AGENT;
 use super::ports::check_free;
 use super::streams::{self, NegotiationError, Stream, Streams};
 use super::worker::reason;
-use super::{Error, SwarmOptions, addrs, transport};
+use super::{DialReason, Error, SwarmOptions, addrs, transport};
 
 /// Protocol id of HTTP over libp2p. Go: go-libp2p-http, `DefaultP2PProtocol`.
 pub const HTTP: &str = "/libp2p-http";
@@ -91,11 +91,11 @@ enum Role {
 struct Dial {
     peer: PeerId,
     addrs: Vec<Multiaddr>,
-    respond_to: oneshot::Sender<Result<(), String>>,
+    respond_to: oneshot::Sender<Result<(), DialReason>>,
 }
 
 impl Dial {
-    fn respond(self, result: Result<(), String>) {
+    fn respond(self, result: Result<(), DialReason>) {
         // The caller may no longer be waiting.
         let _ = self.respond_to.send(result);
     }
@@ -440,6 +440,7 @@ impl Worker {
                 .retain(|addr| addrs::without_peer_id(addr) != taken);
         }
 
+        // Only a list that has become shorter is dialled again, so the retries end.
         if (1..n_dialled).contains(&dial.addrs.len()) {
             self.on_dial(dial);
         } else {

@@ -99,7 +99,7 @@ pub use self::contacts::{Connection, Contact, Identity};
 pub use self::dht::Scope;
 pub use self::dht::records::Judge;
 pub use self::dnsaddr::{expand, resolve};
-pub use self::error::Error;
+pub use self::error::{DialFailure, DialReason, Error};
 pub use self::filter::{AddressFilter, Exemptions, Filtered};
 pub use self::foreign::ForeignPeers;
 pub use self::gate::Gate;
@@ -111,8 +111,7 @@ pub use self::plan::{OpenArgs, SwarmOptions};
 pub use self::stats::{Limits, Opened, Stats};
 use self::streams::Streams;
 pub use self::streams::{PeerEvent, Stream};
-pub use self::websocket::Certificate;
-pub use self::worker::DialFailure;
+pub use self::websocket::{Certificate, CertificateError};
 use self::worker::Worker;
 
 /// Capacity of the command queue of the swarm's event loop. A burst of published messages can fill

@@ -2,13 +2,14 @@
 //! log lines about them.
 
 use std::collections::HashMap;
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use cluster_types::Multiaddr;
+use cluster_types::api::failure::dial::SWARM_KEY;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::ConnectedPoint;
 use libp2p::multiaddr::Protocol;
@@ -26,6 +27,31 @@ const MAX_REMOTES: usize = 256;
 /// The first message of every libp2p peer, in either direction: the multistream-select header with
 /// its length.
 pub(super) const GREETING: &[u8] = b"\x13/multistream/1.0.0\n";
+
+/// What is said about a remote that seems to have a different secret. The fields describe this
+/// side.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mismatch {
+    pub(super) has_secret: bool,
+    pub(super) is_ipfs_node: bool,
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.is_ipfs_node, self.has_secret) {
+            (true, true) => write!(
+                f,
+                "that IPFS node probably has another {SWARM_KEY}, or none"
+            ),
+            (true, false) => write!(
+                f,
+                "that IPFS node probably has a {SWARM_KEY}, and this one has none"
+            ),
+            (false, true) => f.write_str("it probably has another cluster secret, or none"),
+            (false, false) => f.write_str("it probably has a cluster secret, and we have none"),
+        }
+    }
+}
 
 /// What a remote has sent in place of [`GREETING`], after decryption with our secret.
 #[derive(Debug, Clone, Copy)]
@@ -104,14 +130,14 @@ pub(super) struct SecretMismatchLog {
 impl SecretMismatchLog {
     /// Logs that a remote peer probably has a different secret, unless this was logged recently.
     /// That is no warning, because other clusters on the LAN are found and dialled too.
-    pub(super) fn log(&self, endpoint: &ConnectedPoint, explanation: &str) {
+    pub(super) fn log(&self, endpoint: &ConnectedPoint, mismatch: Mismatch) {
         let remote = endpoint.get_remote_address();
         if !self.is_new(key(remote, endpoint.is_listener()), Instant::now()) {
             return;
         }
 
         let direction = if endpoint.is_dialer() { "to" } else { "from" };
-        info!(target: "cluster", "connection {direction} {remote} refused: {explanation}");
+        info!(target: "cluster", "connection {direction} {remote} refused: {mismatch}");
     }
 
     fn is_new(&self, remote: Multiaddr, now: Instant) -> bool {

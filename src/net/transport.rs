@@ -18,6 +18,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_types::api::failure::dial::HANDSHAKE_FAILED;
 use futures::future::BoxFuture;
 use futures::{AsyncRead, AsyncWrite, FutureExt as _};
 use libp2p::core::muxing::StreamMuxerBox;
@@ -42,7 +43,7 @@ use super::bandwidth::{Counted, Traffic};
 use super::dialer::Dialer;
 use super::dialled_ip::ReachedIps;
 use super::dnsaddr::Expander;
-use super::secret_mismatch::{Greeting, GreetingCheck, SecretMismatchLog};
+use super::secret_mismatch::{Greeting, GreetingCheck, Mismatch, SecretMismatchLog};
 use super::websocket::WebSockets;
 use super::{Error, Gate, SwarmOptions};
 
@@ -145,7 +146,10 @@ pub(super) fn build(args: Args<'_>) -> Result<Connected, Error> {
         dial_timeout,
         accept_timeout,
         traffic,
-        mismatch_explanation: mismatch_explanation(secret.is_some(), is_ipfs_node),
+        mismatch: Mismatch {
+            has_secret: secret.is_some(),
+            is_ipfs_node,
+        },
         gate: options.gate.clone(),
         mismatch_log: (!has_quic).then(Arc::default),
     };
@@ -235,7 +239,7 @@ struct Handshake {
     accept_timeout: Duration,
     traffic: Arc<Traffic>,
     gate: Gate,
-    mismatch_explanation: &'static str,
+    mismatch: Mismatch,
     /// Warns about secret mismatches. `None` on the public IPFS network, where incompatible peers
     /// are normal.
     mismatch_log: Option<Arc<SecretMismatchLog>>,
@@ -248,7 +252,7 @@ enum HandshakeError {
     Secret(PnetError),
     /// The security negotiation failed in a way that suggests a different secret.
     #[error("{0}")]
-    SecretMismatch(&'static str),
+    SecretMismatch(Mismatch),
     #[error("the connection was interrupted during the handshake")]
     Interrupted,
     #[error(
@@ -256,7 +260,7 @@ enum HandshakeError {
          differ"
     )]
     NoSecurity,
-    #[error("the {protocol} handshake failed: {reason}")]
+    #[error("the {protocol} {HANDSHAKE_FAILED}: {reason}")]
     Security {
         protocol: &'static str,
         reason: String,
@@ -267,21 +271,6 @@ enum HandshakeError {
     Refused,
     #[error("the handshake took too long")]
     TooSlow,
-}
-
-/// Returns the explanation that is shown if a remote seems to have a different secret.
-const fn mismatch_explanation(has_secret: bool, is_ipfs_node: bool) -> &'static str {
-    if is_ipfs_node {
-        if has_secret {
-            "that IPFS node probably has another swarm key, or none"
-        } else {
-            "that IPFS node probably has a swarm key, and this one has none"
-        }
-    } else if has_secret {
-        "it probably has another cluster secret, or none"
-    } else {
-        "it probably has a cluster secret, and we have none"
-    }
 }
 
 impl Handshake {
@@ -308,10 +297,10 @@ impl Handshake {
 
         let mismatch_log = self.mismatch_log.clone();
         let result = self.run_until(deadline, socket, endpoint.clone()).await;
-        if let Err(HandshakeError::SecretMismatch(explanation)) = &result
+        if let Err(HandshakeError::SecretMismatch(mismatch)) = &result
             && let Some(mismatch_log) = mismatch_log
         {
-            mismatch_log.log(&endpoint, explanation);
+            mismatch_log.log(&endpoint, *mismatch);
         }
 
         result
@@ -335,14 +324,8 @@ impl Handshake {
         };
 
         let role = role(&endpoint);
-        let (security, socket) = negotiate_security(
-            deadline,
-            role,
-            socket,
-            has_secret,
-            self.mismatch_explanation,
-        )
-        .await?;
+        let (security, socket) =
+            negotiate_security(deadline, role, socket, has_secret, self.mismatch).await?;
 
         let secured = if security == NOISE {
             secure(role, self.noise, socket, security)
@@ -387,7 +370,7 @@ async fn negotiate_security(
     role: Endpoint,
     socket: Socket,
     has_secret: bool,
-    mismatch_explanation: &'static str,
+    mismatch: Mismatch,
 ) -> Result<(&'static str, Negotiated<Socket>), HandshakeError> {
     let greeting = Arc::new(Mutex::new(Greeting::Nothing));
     let socket = erased(GreetingCheck::new(socket, Arc::clone(&greeting)));
@@ -406,7 +389,7 @@ async fn negotiate_security(
         Greeting::Nothing => has_secret && role == Endpoint::Dialer,
     };
     if is_mismatch {
-        Err(HandshakeError::SecretMismatch(mismatch_explanation))
+        Err(HandshakeError::SecretMismatch(mismatch))
     } else {
         Err(failure)
     }

@@ -30,12 +30,33 @@ const RELOAD_EVERY: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Certificate(watch::Receiver<tls::Config>);
 
+/// Why the files of a [`Certificate`] cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    /// This file cannot be read, for this reason of the system.
+    #[error("cannot read {0}: {1}")]
+    Unreadable(PathBuf, String),
+    /// This file has no certificate, or a malformed one.
+    #[error("{0} is not a certificate chain in PEM format")]
+    NoChain(PathBuf),
+    /// This file has no key in a format that libp2p knows.
+    #[error("{0} is not an unencrypted private key in PEM format")]
+    NoKey(PathBuf),
+    /// TLS refuses this key with this chain, for this reason.
+    #[error("the key {0} cannot be used with the certificate {1}: {2}")]
+    Unusable(PathBuf, PathBuf, String),
+}
+
 /// The contents of the certificate file and of the key file.
 type PemFiles = [Vec<u8>; 2];
 
 impl Certificate {
     /// Loads a certificate chain and its private key from PEM files, and starts to watch them.
-    pub async fn watch(chain: PathBuf, key: PathBuf, tasks: &Tasks) -> Result<Self, String> {
+    pub async fn watch(
+        chain: PathBuf,
+        key: PathBuf,
+        tasks: &Tasks,
+    ) -> Result<Self, CertificateError> {
         let mut seen = read(&chain, &key).await;
         let (current, receiver) = watch::channel(parse(seen.clone()?, &chain, &key)?);
 
@@ -43,6 +64,7 @@ impl Certificate {
             loop {
                 tokio::time::sleep(RELOAD_EVERY).await;
                 let files = read(&chain, &key).await;
+                // Errors are compared too, so that a file which stays unreadable is logged once.
                 if files == seen {
                     continue;
                 }
@@ -64,39 +86,38 @@ impl Certificate {
     }
 }
 
-async fn read(chain: &Path, key: &Path) -> Result<PemFiles, String> {
-    let failed = |path: &Path, cause| format!("cannot read {}: {cause}", path.display());
-    let chain_pem = tokio::fs::read(chain)
-        .await
-        .map_err(|cause| failed(chain, cause))?;
-    let key_pem = tokio::fs::read(key)
-        .await
-        .map_err(|cause| failed(key, cause))?;
-    Ok([chain_pem, key_pem])
+async fn read(chain: &Path, key: &Path) -> Result<PemFiles, CertificateError> {
+    Ok([read_file(chain).await?, read_file(key).await?])
 }
 
-fn parse([chain_pem, key_pem]: PemFiles, chain: &Path, key: &Path) -> Result<tls::Config, String> {
-    let chain = chain.display();
-    let key = key.display();
+async fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
+    let read = tokio::fs::read(path).await;
+    read.map_err(|cause| CertificateError::Unreadable(path.into(), cause.to_string()))
+}
+
+fn parse(
+    [chain_pem, key_pem]: PemFiles,
+    chain: &Path,
+    key: &Path,
+) -> Result<tls::Config, CertificateError> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(&chain_pem)
         .collect::<Result<_, _>>()
         .ok()
         .filter(|found: &Vec<_>| !found.is_empty())
-        .ok_or_else(|| format!("{chain} is not a certificate chain in PEM format"))?;
+        .ok_or_else(|| CertificateError::NoChain(chain.into()))?;
 
     // libp2p panics if it cannot tell the format of a key, so that is tried first.
     let der = PrivateKeyDer::from_pem_slice(&key_pem)
         .ok()
         .map(|key| key.secret_der().to_vec())
         .filter(|der| PrivateKeyDer::try_from(der.as_slice()).is_ok())
-        .ok_or_else(|| format!("{key} is not an unencrypted private key in PEM format"))?;
+        .ok_or_else(|| CertificateError::NoKey(key.into()))?;
 
     let certificates = certificates
         .iter()
         .map(|certificate| tls::Certificate::new(certificate.to_vec()));
-    tls::Config::new(tls::PrivateKey::new(der), certificates).map_err(|cause| {
-        format!("the key {key} cannot be used with the certificate {chain}: {cause}")
-    })
+    tls::Config::new(tls::PrivateKey::new(der), certificates)
+        .map_err(|cause| CertificateError::Unusable(key.into(), chain.into(), cause.to_string()))
 }
 
 /// Returns the TLS settings for dials, which trust the system's root certificates besides libp2p's

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use self::attempt::{Attempt, HeadStarts};
-pub use self::dial::DialFailure;
+pub(super) use self::bans::offence;
 pub(super) use self::dial::reason;
 use self::identity::Rereads;
 use self::liveness::Probes;

@@ -21,7 +21,10 @@ async fn error_after_reset(role: Endpoint, secret: [u8; 32], sent: &[u8]) -> Han
         accept_timeout: CLUSTER_ACCEPT_TIMEOUT,
         traffic: Arc::new(Traffic::new(std::time::Instant::now())),
         gate: Gate::default(),
-        mismatch_explanation: mismatch_explanation(true, false),
+        mismatch: Mismatch {
+            has_secret: true,
+            is_ipfs_node: false,
+        },
         mismatch_log: None,
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -75,7 +78,11 @@ async fn remote_with_another_secret_is_blamed_even_if_it_resets_the_connection()
 
 #[test]
 fn private_ipfs_node_blames_the_swarm_key_and_not_the_cluster_secret() {
-    let explanation = mismatch_explanation(true, true);
+    let mismatch = Mismatch {
+        has_secret: true,
+        is_ipfs_node: true,
+    };
+    let explanation = mismatch.to_string();
     assert!(
         explanation.contains("swarm key") && !explanation.contains("cluster"),
         "{explanation}"

@@ -17,9 +17,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 
 use super::Worker;
-use super::dial::{NO_ADDRESSES, reason};
+use super::dial::reason;
 use crate::peerstore::{MAX_ADDRS_PER_PEER, UNREACHABLE};
-use crate::{Cmd, Contact, Error, addrs};
+use crate::{Cmd, Contact, DialReason, Error, addrs};
 
 /// Time after which the DHTs are searched, although a dial is still running. The old address of a
 /// peer that has moved stays silent until the dial times out.
@@ -55,7 +55,7 @@ pub(super) struct Attempt {
     awaits_other_dial: bool,
     search: Search,
     /// The error of the last dial.
-    reason: Option<String>,
+    reason: Option<DialReason>,
     callers: Vec<Caller>,
     /// The callers that do not wait for the search. A search itself dials in this way.
     callers_without_search: Vec<Caller>,
@@ -77,7 +77,7 @@ impl Worker {
     pub(super) fn on_dial(&mut self, contact: Contact, may_search: bool, respond_to: Caller) {
         let peer = contact.peer;
         if peer == *self.swarm.local_peer_id() {
-            return respond([respond_to], peer, &Err("it is this peer".to_owned()));
+            return respond([respond_to], peer, &Err(DialReason::ToSelf));
         }
         if let Some(reason) = self.ban_of(&peer) {
             return respond([respond_to], peer, &Err(reason));
@@ -149,6 +149,7 @@ impl Worker {
         };
         debug!(target: "pstoremgr", %peer, "cannot connect: {}", reason(error));
 
+        // Another dial has succeeded, or the peer has connected to this one in the meantime.
         if self.swarm.is_connected(&peer) {
             return self.end_attempt(peer, &Ok(()));
         }
@@ -161,7 +162,7 @@ impl Worker {
     }
 
     /// Reports the result of an attempt to its callers, and to any bootstrap in progress.
-    pub(super) fn end_attempt(&mut self, peer: PeerId, result: &Result<(), String>) {
+    pub(super) fn end_attempt(&mut self, peer: PeerId, result: &Result<(), DialReason>) {
         if let Some(attempt) = self.attempts.remove(&peer) {
             if result.is_err() {
                 self.shared.peerstore().set_priority(peer, UNREACHABLE);
@@ -211,9 +212,9 @@ impl Worker {
             return;
         }
 
-        let reason = attempt.reason.as_deref().unwrap_or(NO_ADDRESSES);
-        let failure = Err(reason.to_owned());
+        let failure = Err(attempt.reason.clone().unwrap_or(DialReason::NoAddresses));
         if let Search::Running { delay, .. } = &attempt.search {
+            // Every known address has failed, so the search has no dial left to wait for.
             delay.cancel();
             respond(attempt.callers_without_search.drain(..), peer, &failure);
         } else {
@@ -231,6 +232,7 @@ impl Worker {
 
         let known = self.shared.peerstore().addrs(&peer, Instant::now());
         let untried = attempt.untried(known);
+        // The first dial is made even without an address, because libp2p's caches may have one.
         if untried.is_empty() && attempt.has_dialled {
             return;
         }
@@ -259,6 +261,7 @@ impl Worker {
                 attempt.awaits_other_dial = true;
                 return;
             }
+            // The error of a dial that has really run says more, so it is not replaced.
             Err(error) => {
                 attempt.reason.get_or_insert_with(|| reason(&error));
             }
@@ -308,6 +311,7 @@ impl Attempt {
     }
 
     fn on_failure(&mut self, dial: ConnectionId, error: &DialError) {
+        // A dial that this attempt has not started counts only if the attempt waits for one.
         if !self.running.remove(&dial) && !self.awaits_other_dial {
             return;
         }
@@ -335,7 +339,11 @@ impl Attempt {
     }
 }
 
-fn respond(callers: impl IntoIterator<Item = Caller>, peer: PeerId, result: &Result<(), String>) {
+fn respond(
+    callers: impl IntoIterator<Item = Caller>,
+    peer: PeerId,
+    result: &Result<(), DialReason>,
+) {
     for caller in callers {
         let result = result.clone();
         let _ = caller.send(result.map_err(|reason| Error::Dial { peer, reason }));

@@ -6,6 +6,7 @@ use cluster_types::PeerId;
 use tracing::warn;
 
 use super::Worker;
+use crate::DialReason;
 use crate::bitswap::UNWANTED_BUDGET_BYTES;
 
 const BAN_DURATION: Duration = Duration::from_secs(10 * 60);
@@ -38,18 +39,15 @@ impl Worker {
 
     /// Returns why the connections of a peer are refused, if it is banned. A ban ends early if the
     /// peer turns out to be a member.
-    pub(super) fn ban_of(&self, peer: &PeerId) -> Option<String> {
+    pub(super) fn ban_of(&self, peer: &PeerId) -> Option<DialReason> {
         let until = self.banned.get(peer)?;
         let remaining = until.checked_duration_since(Instant::now())?;
         if self.is_unbannable(peer) {
             return None;
         }
 
-        let seconds = remaining.as_secs() + 1;
-        Some(format!(
-            "it is banned for another {seconds} s, because it {}",
-            offence()
-        ))
+        // The time is rounded up, so that a ban never seems to last for 0 s.
+        Some(DialReason::Banned(remaining.as_secs() + 1))
     }
 
     fn is_unbannable(&self, peer: &PeerId) -> bool {
@@ -58,7 +56,7 @@ impl Worker {
     }
 }
 
-fn offence() -> String {
+pub(crate) fn offence() -> String {
     let mebibytes = UNWANTED_BUDGET_BYTES >> 20;
     format!("has sent more than {mebibytes} MiB of blocks that nobody asked for")
 }

@@ -15,16 +15,10 @@ use super::Worker;
 use crate::addrs::without_peer_id;
 use crate::bootstrap::{Round, TICKS_PER_PRIORITY_ROUND};
 use crate::peerstore::RECENT_TTL;
-use crate::{Error, rpc};
+use crate::{DialReason, rpc};
 
 /// Newly discovered peers are not dialled while this many dials are in progress.
 const MAX_DISCOVERED_DIALS: usize = 64;
-
-/// The start of the reason for a peer without addresses.
-pub(super) const NO_ADDRESSES: &str = "no addresses";
-
-/// The start of the reason for an address at which another peer has answered, in libp2p's words.
-const WRONG_PEER: &str = "Dial error: Unexpected peer ID";
 
 impl Worker {
     pub(super) fn on_disconnect(
@@ -46,6 +40,7 @@ impl Worker {
     /// Stores the addresses of a discovered peer and dials it, unless there are too many
     /// connections or dials.
     pub(super) fn on_discovered(&mut self, peer: PeerId, addrs: Vec<Multiaddr>) {
+        // The peerstore is unlocked before the dial, which reads it.
         {
             let now = Instant::now();
             let mut store = self.shared.peerstore();
@@ -120,6 +115,8 @@ impl Worker {
     }
 
     pub(super) fn advance_rounds(&mut self) {
+        // The rounds are taken out because `connect` needs the whole worker. An attempt that fails
+        // at once cannot reach them then, so its end is recorded here.
         let mut rounds = std::mem::take(&mut self.rounds);
         rounds.retain_mut(|round| {
             while let Some(peer) = round.next() {
@@ -193,42 +190,12 @@ impl Worker {
     }
 }
 
-/// Why a peer could not be dialled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum DialFailure {
-    /// No address of the peer is known.
-    NoAddresses,
-    /// A peer with another ID answered at the address.
-    WrongPeer,
-    /// Any other failure, such as a refused connection or a failed handshake.
-    Other,
-}
-
-impl Error {
-    /// Returns why a dial failed, or `None` if this is not an [`Error::Dial`].
-    pub fn dial_failure(&self) -> Option<DialFailure> {
-        let Self::Dial { reason, .. } = self else {
-            return None;
-        };
-
-        if reason.starts_with(NO_ADDRESSES) {
-            Some(DialFailure::NoAddresses)
-        } else if reason.contains(WRONG_PEER) {
-            Some(DialFailure::WrongPeer)
-        } else {
-            Some(DialFailure::Other)
-        }
-    }
-}
-
-/// Formats the root causes of a failed dial. API clients see this text, so it follows go-libp2p's
-/// wording as far as possible.
-pub(crate) fn reason(error: &DialError) -> String {
+/// Extracts the root causes of a failed dial from libp2p's error, which cannot be cloned.
+pub(crate) fn reason(error: &DialError) -> DialReason {
     match error {
-        DialError::NoAddresses => NO_ADDRESSES.to_owned(),
+        DialError::NoAddresses => DialReason::NoAddresses,
         DialError::WrongPeerId { obtained, address } => {
-            format!("{WRONG_PEER} {obtained} at {address:?}.")
+            DialReason::WrongPeer(Box::new(*obtained), address.clone())
         }
         DialError::Transport(failures) => {
             let each = failures
@@ -237,9 +204,9 @@ pub(crate) fn reason(error: &DialError) -> String {
             let mut each: Vec<String> = each.collect();
             // An address may have been dialled both with and without its `/p2p` suffix.
             each.dedup();
-            format!("all dials failed{}", each.concat())
+            DialReason::Other(format!("all dials failed{}", each.concat()))
         }
-        other => other.to_string(),
+        other => DialReason::Other(other.to_string()),
     }
 }
 
@@ -275,6 +242,7 @@ fn socket(addr: &Multiaddr) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{DialFailure, Error};
 
     fn classify(error: &DialError) -> Option<DialFailure> {
         let error = Error::Dial {
@@ -291,7 +259,7 @@ mod tests {
             address: "/ip4/127.0.0.1/tcp/9096".parse().unwrap(),
         };
 
-        assert_eq!(reason(&wrong_peer), wrong_peer.to_string());
+        assert_eq!(reason(&wrong_peer).to_string(), wrong_peer.to_string());
         assert_eq!(classify(&wrong_peer), Some(DialFailure::WrongPeer));
         assert_eq!(
             classify(&DialError::NoAddresses),
