@@ -80,6 +80,7 @@ impl BatchWalk {
                 intact.push((batch.remove(at), data));
             }
         }
+        // Blocks are told apart only by their hashes, so a CID that is left had no intact block.
         if let Some(cid) = batch.first() {
             return Err(WalkError::Corrupt(cid.to_string()));
         }

@@ -50,7 +50,7 @@ impl Client {
     pub async fn downloads(&self) -> Result<Downloads, Error> {
         let daemon = &self.inner.daemon;
         let body = daemon.call("bitswap/stat", self.request_limit()).await?;
-        let reply: StatReply<'_> = json::document(&body).map_err(Error::Reply)?;
+        let reply: StatReply<'_> = json::document(&body)?;
 
         let wanted = reply.wantlist.iter();
         Ok(Downloads {
@@ -71,7 +71,7 @@ impl Client {
         };
 
         let body = self.inner.daemon.call(&path, self.request_limit()).await?;
-        let reply: BandwidthReply<'_> = json::document(&body).map_err(Error::Reply)?;
+        let reply: BandwidthReply<'_> = json::document(&body)?;
         Ok(Traffic {
             n_bytes_received: reply.total_in,
             n_bytes_sent: reply.total_out,

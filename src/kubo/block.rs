@@ -247,7 +247,7 @@ impl Client {
                         continue;
                     }
 
-                    let key = parse_cid(&line.key.0)?;
+                    let key = parse_cid(&line.key.0).map_err(Error::reply)?;
                     if let Err(cause) = confirm_block(sent, &key) {
                         unexpected_cid = Some(cause);
                     }
@@ -255,16 +255,13 @@ impl Client {
                 Ok(())
             });
 
-            read.map_err(|text| {
-                error!(target: "ipfshttp", "{text}");
-                Error::Reply(text)
-            })?;
+            read.inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))?;
             if let Some(message) = failure {
                 return Err(reply.failure(message));
             }
         }
 
-        documents.finish().map_err(Error::Reply)?;
+        documents.finish()?;
         if let Some(cause) = unexpected_cid {
             return Err(cause);
         }

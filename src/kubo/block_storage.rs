@@ -99,7 +99,7 @@ impl Client {
 
         let own_directory = own_directory.to_owned();
         let found = tokio::task::spawn_blocking(move || clues.locate(own_directory));
-        found.await.map_err(|cause| Error::Reply(cause.to_string()))
+        found.await.map_err(Error::reply)
     }
 }
 

@@ -39,7 +39,7 @@ json::object! {
 
 /// The result of a test of the connection to another daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Link {
+pub enum ConnectionState {
     /// The other daemon responds.
     Works,
     /// The daemon has tried to reach the other one, and has failed.
@@ -53,19 +53,27 @@ pub enum Link {
 
 impl Client {
     /// Tests the connection to `daemon`. Dials its `addresses` if there is no direct connection.
-    pub async fn test_connection(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
+    pub async fn test_connection(
+        &self,
+        daemon: &PeerId,
+        addresses: &[Multiaddr],
+    ) -> ConnectionState {
         if self.route_to(daemon).await == Some(Route::Direct) {
-            let link = self.ping(daemon).await;
-            let is_stalled = link == Link::Broken(ConnectionFault::NoResponse)
+            let state = self.ping(daemon).await;
+            let is_stalled = state == ConnectionState::Broken(ConnectionFault::NoResponse)
                 && self.route_to(daemon).await == Some(Route::Direct);
-            return if is_stalled { Link::Stalled } else { link };
+            return if is_stalled {
+                ConnectionState::Stalled
+            } else {
+                state
+            };
         }
 
         // If the dial fails, the other daemon may still have connected in the meantime.
         let dialled = self.dial(daemon, addresses).await;
         match self.route_to(daemon).await {
-            Some(Route::Relayed) => Link::Broken(ConnectionFault::OnlyRelayed),
-            None if dialled != Link::Works => dialled,
+            Some(Route::Relayed) => ConnectionState::Broken(ConnectionFault::OnlyRelayed),
+            None if dialled != ConnectionState::Works => dialled,
             Some(Route::Direct) | None => self.ping(daemon).await,
         }
     }
@@ -93,21 +101,22 @@ impl Client {
 
     /// Sends one ping to a daemon that seems to be connected. If the credentials do not permit
     /// `ping`, the connection is taken to work.
-    pub async fn ping(&self, daemon: &PeerId) -> Link {
-        let mut link = Link::Unknown;
-        if let Err(cause) = self.read_ping(daemon, &mut link).await {
+    pub async fn ping(&self, daemon: &PeerId) -> ConnectionState {
+        // The state outlives an error, because a ping that times out has already written a line.
+        let mut state = ConnectionState::Unknown;
+        if let Err(cause) = self.read_ping(daemon, &mut state).await {
             debug!(target: "ipfshttp", "pinging the daemon {daemon}: {cause}");
             if let Error::Daemon { status, .. } | Error::Refused { status, .. } = cause
                 && matches!(status, 403 | 404)
             {
-                return Link::Works;
+                return ConnectionState::Works;
             }
         }
-        link
+        state
     }
 
-    /// Runs `ping`, and updates `link` with each line of the response.
-    async fn read_ping(&self, daemon: &PeerId, link: &mut Link) -> Result<(), Error> {
+    /// Runs `ping`, and updates `state` with each line of the response.
+    async fn read_ping(&self, daemon: &PeerId, state: &mut ConnectionState) -> Result<(), Error> {
         let path = format!("ping?arg={daemon}&count=1");
         let api = &self.inner.daemon;
         let mut reply = api
@@ -117,13 +126,12 @@ impl Client {
 
         let mut documents = Documents::default();
         while let Some(chunk) = reply.chunk().await? {
-            let parsed = documents.feed(&chunk, |reader| {
+            documents.feed(&chunk, |reader| {
                 while let Some(line) = reader.next::<PingLine<'_>>()? {
-                    line.update(link);
+                    line.update(state);
                 }
                 Ok(())
-            });
-            parsed.map_err(Error::Reply)?;
+            })?;
         }
         Ok(())
     }
@@ -134,7 +142,7 @@ impl Client {
     }
 
     /// Dials all addresses at once, because some of them may never respond.
-    async fn dial(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> Link {
+    async fn dial(&self, daemon: &PeerId, addresses: &[Multiaddr]) -> ConnectionState {
         let mut targets: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         if targets.is_empty() {
             targets.push(format!("/p2p/{daemon}"));
@@ -151,7 +159,7 @@ impl Client {
         let mut errors = Vec::new();
         for outcome in join_all(dials).await {
             let Err(cause) = outcome else {
-                return Link::Works;
+                return ConnectionState::Works;
             };
 
             debug!(target: "ipfshttp", "connecting to the daemon {daemon}: {cause}");
@@ -166,26 +174,26 @@ impl Client {
         }
 
         if errors.is_empty() {
-            return Link::Unknown;
+            return ConnectionState::Unknown;
         }
-        Link::Broken(ConnectionFault::from_message(&errors.join("\n")))
+        ConnectionState::Broken(ConnectionFault::from_message(&errors.join("\n")))
     }
 }
 
 impl PingLine<'_> {
-    /// Sets `link` to what is known after this line.
-    fn update(&self, link: &mut Link) {
+    /// Sets `state` to what is known after this line.
+    fn update(&self, state: &mut ConnectionState) {
         let text = &*self.text.0;
         if text.starts_with("PING ") {
             // The ping is on its way. If it times out, no further line follows.
-            *link = Link::Broken(ConnectionFault::NoResponse);
+            *state = ConnectionState::Broken(ConnectionFault::NoResponse);
         } else if STREAM_LIMIT.iter().any(|code| text.contains(code)) {
-            *link = Link::Unknown;
+            *state = ConnectionState::Unknown;
         } else if let Some(error) = text.strip_prefix("Ping error: ") {
             debug!(target: "ipfshttp", "pinging another daemon: {error}");
-            *link = Link::Broken(ConnectionFault::from_message(error));
+            *state = ConnectionState::Broken(ConnectionFault::from_message(error));
         } else if self.is_success && text.is_empty() {
-            *link = Link::Works;
+            *state = ConnectionState::Works;
         }
     }
 }

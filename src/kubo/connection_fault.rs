@@ -1,20 +1,24 @@
 //! The reasons why one daemon cannot reach another, as read from the errors of dials and pings.
 
+use cluster_types::api::failure::dial::{
+    ADDRESS_FILTERS, BANNED, HANDSHAKE_FAILED, NO_ANSWER, SWARM_KEY,
+};
+
 /// Maximum number of characters that are kept of an unknown error.
 const MAX_ERROR_CHARS: usize = 200;
 
 /// The words of Kubo and of the embedded node for each fault, in lower case. A dial fails in its
 /// own way at each address, so the faults that say most come first.
 const WORDS: [(ConnectionFault, &[&str]); 9] = [
-    (ConnectionFault::Banned, &["banned"]),
+    (ConnectionFault::Banned, &[BANNED]),
     (ConnectionFault::Offline, &["online mode"]),
     (
         ConnectionFault::Handshake,
-        &["security protocol", "handshake failed", "swarm key"],
+        &["security protocol", HANDSHAKE_FAILED, SWARM_KEY],
     ),
     (
         ConnectionFault::NoResponse,
-        &["keepalive timeout", "no answer"],
+        &["keepalive timeout", NO_ANSWER],
     ),
     (
         ConnectionFault::Closed,
@@ -40,7 +44,7 @@ const WORDS: [(ConnectionFault, &[&str]); 9] = [
     ),
     (
         ConnectionFault::Filtered,
-        &["gater disallows", "address_filters"],
+        &["gater disallows", ADDRESS_FILTERS],
     ),
     (
         ConnectionFault::NoAddress,

@@ -66,7 +66,7 @@ impl Client {
             .daemon
             .call(&command, self.request_limit())
             .await?;
-        let reply: StatReply<'_> = json::document(&body).map_err(Error::Reply)?;
+        let reply: StatReply<'_> = json::document(&body)?;
 
         let kind = FileKind::parse(&reply.kind.0).unwrap_or(FileKind::Other);
         let dag_size = if is_unixfs {

@@ -121,9 +121,7 @@ impl Durability {
             drop(turn);
             result
         });
-        round
-            .await
-            .map_err(|cause| Error::Reply(cause.to_string()))?
+        round.await.map_err(Error::reply)?
     }
 }
 

@@ -51,9 +51,11 @@ impl Frontier {
             )));
         }
 
+        // Forgetting costs only repeated reads, because `expanded` still cuts off their subtrees.
         if self.recent.len() >= MAX_RECENT {
             self.recent.clear();
         }
+        // `waiting` is a stack, so the first link goes on last.
         for link in links.into_iter().rev() {
             if self.recent.insert(fingerprint(&link)) {
                 self.waiting.push(link);
@@ -63,6 +65,7 @@ impl Frontier {
     }
 }
 
+/// A cryptographic hash, because a forged collision would keep a block from being read.
 fn fingerprint(cid: &[u8]) -> u128 {
     let hash = Code::Sha2_256.digest(cid);
     u128::from_le_bytes(hash.digest().first_chunk().copied().unwrap_or_default())

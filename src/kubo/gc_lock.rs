@@ -370,7 +370,7 @@ async fn count_pinned_roots(
 
     reply.limit = root_timeout.map_or(limit, Limit::after);
     while let Some(chunk) = reply.chunk().await? {
-        let read = documents.feed(&chunk, |lines| {
+        documents.feed(&chunk, |lines| {
             while let Some(line) = lines.next::<ImportLine<'_>>()? {
                 match line.root {
                     Some(root) if root.pin_error.0.is_empty() => n_pinned += 1,
@@ -382,12 +382,11 @@ async fn count_pinned_roots(
                 }
             }
             Ok(())
-        });
-        read.map_err(Error::Reply)?;
+        })?;
         reply.limit = root_timeout.map_or(limit, Limit::after);
     }
 
-    documents.finish().map_err(Error::Reply)?;
+    documents.finish()?;
     match failure {
         Some(message) => Err(reply.failure(message)),
         None => Ok(n_pinned),

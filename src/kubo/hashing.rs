@@ -4,6 +4,9 @@
 //! By default Kubo neither syncs a block nor hashes it when it reads. Its own traversals therefore
 //! follow the links of a corrupt block, and blame whatever those lead to. Its `dag/export` also
 //! panics on a long BLAKE3 digest. This walk decodes a block only after it has matched its hash.
+//!
+//! It shares its [`Frontier`] and its decoders with [`BatchWalk`](super::BatchWalk), but not its
+//! loop. A batch waits for its slowest block, skips empty blocks, and ends at a missing one.
 
 use bytes::Bytes;
 use cid::CidGeneric;
@@ -46,6 +49,7 @@ impl Client {
         let cid = decode_cid(&pin.cid.to_bytes())?;
         let links = match inspect(cid, root.clone()).await? {
             Inspected::Corrupt => return Ok(mismatch(&cid)),
+            // A direct pin promises only its root, so it does not matter whether that decodes.
             _ if pin.max_depth == 0 => return Ok(Verified::Whole),
             Inspected::Intact(links) => self.without_intact_leaves(&cid, &root, links).await,
             Inspected::Opaque => match self.ask_for_links(&cid).await {
@@ -67,6 +71,7 @@ impl Client {
         let mut reads = FuturesUnordered::new();
         let mut first_missing = None;
         loop {
+            // A finished read is replaced at once, so one slow block does not hold up the others.
             while reads.len() < MAX_CONCURRENT_READS
                 && let Some(bytes) = frontier.pop()
             {
@@ -136,7 +141,7 @@ impl Client {
         let mut targets = Vec::new();
         let mut failure = None;
         let mut documents = Documents::default();
-        let read = documents.feed(&body, |lines| {
+        documents.feed(&body, |lines| {
             while let Some(line) = lines.next::<RefLine<'_>>()? {
                 if line.error.0.is_empty() {
                     targets.push(line.target.0.into_owned());
@@ -145,9 +150,8 @@ impl Client {
                 }
             }
             Ok(())
-        });
-        read.map_err(Error::Reply)?;
-        documents.finish().map_err(Error::Reply)?;
+        })?;
+        documents.finish()?;
 
         if let Some(message) = failure {
             return Err(Error::Daemon {
@@ -208,6 +212,7 @@ pub(super) async fn inspect(cid: AnyCid, data: Bytes) -> Result<Inspected, Error
 }
 
 fn hash_and_decode(cid: &AnyCid, data: &[u8]) -> Result<Inspected, Error> {
+    // An inlined block is its own digest, so there is nothing to compare.
     if cid.hash().code() != IDENTITY && !has_digest(cid, &digest_like(cid, data)?) {
         return Ok(Inspected::Corrupt);
     }

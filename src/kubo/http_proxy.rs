@@ -12,7 +12,7 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
     "invalid proxy address in HTTP_PROXY; write it as http://HOST:PORT, or add the IPFS daemon's \
      host to NO_PROXY"
 )]
-pub(super) struct UnusableProxy;
+pub struct UnusableProxy;
 
 /// The proxy through which the daemon is reached, if there is one.
 pub(super) type ProxyChoice = Option<Result<HttpProxy, UnusableProxy>>;

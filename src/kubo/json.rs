@@ -10,6 +10,8 @@ use std::fmt;
 use cluster_types::go::syntax::error_of;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
+use super::Error;
+
 /// Maximum size of one document in a stream. Kubo's longest lines have a few hundred bytes.
 pub(super) const MAX_VALUE_BYTES: usize = 1 << 20;
 
@@ -90,8 +92,8 @@ macro_rules! object {
 pub(super) use object;
 
 /// Parses a complete response body as one JSON document.
-pub(super) fn document<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|failure| error_message(&failure, body, true))
+pub(super) fn document<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Error> {
+    serde_json::from_slice(body).map_err(|failure| malformed(&failure, body, true))
 }
 
 /// An incremental parser for concatenated JSON documents, with or without whitespace between them.
@@ -109,9 +111,9 @@ impl Documents {
     /// reading early.
     ///
     /// A callback is used because documents borrow from the buffer, which is drained afterwards.
-    pub(super) fn feed<R>(&mut self, chunk: &[u8], each: R) -> Result<(), String>
+    pub(super) fn feed<R>(&mut self, chunk: &[u8], each: R) -> Result<(), Error>
     where
-        R: FnOnce(&mut Reader<'_>) -> Result<(), String>,
+        R: FnOnce(&mut Reader<'_>) -> Result<(), Error>,
     {
         self.buffer.extend_from_slice(chunk);
         if self.buffer.len() > EAGER_BYTES && !self.end.has_end(&self.buffer) {
@@ -123,6 +125,7 @@ impl Documents {
             at: 0,
         };
         let result = each(&mut reader);
+        // What was read is dropped even after an error, so that it is not delivered twice.
         let at = reader.at;
         self.buffer.drain(..at);
         self.end = EndScanner::default();
@@ -131,19 +134,22 @@ impl Documents {
         self.check_size()
     }
 
-    fn check_size(&self) -> Result<(), String> {
+    fn check_size(&self) -> Result<(), Error> {
         if self.buffer.len() > MAX_VALUE_BYTES {
-            return Err(format!("a JSON value longer than {MAX_VALUE_BYTES} bytes"));
+            return Err(Error::Reply(format!(
+                "a JSON value longer than {MAX_VALUE_BYTES} bytes"
+            )));
         }
         Ok(())
     }
 
     /// Checks that the stream did not end inside a document. The error uses Go's wording.
-    pub(super) fn finish(&self) -> Result<(), String> {
+    pub(super) fn finish(&self) -> Result<(), Error> {
         if self.buffer.iter().all(|byte| byte.is_ascii_whitespace()) {
             return Ok(());
         }
-        Err(error_of(&self.buffer, false).unwrap_or_else(|| "unexpected EOF".into()))
+        let text = error_of(&self.buffer, false).unwrap_or_else(|| "unexpected EOF".into());
+        Err(Error::Reply(text))
     }
 }
 
@@ -191,7 +197,7 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Returns the next document, or `None` if more bytes are needed.
-    pub(super) fn next<T: Deserialize<'a>>(&mut self) -> Result<Option<T>, String> {
+    pub(super) fn next<T: Deserialize<'a>>(&mut self) -> Result<Option<T>, Error> {
         let rest = &self.bytes[self.at..];
         let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<T>();
 
@@ -205,14 +211,14 @@ impl<'a> Reader<'a> {
                 Ok(Some(document))
             }
             Some(Err(failure)) if failure.is_eof() => Ok(None),
-            Some(Err(failure)) => Err(error_message(&failure, rest, false)),
+            Some(Err(failure)) => Err(malformed(&failure, rest, false)),
         }
     }
 }
 
 /// Returns Go's message for a syntax error, and serde's message for valid JSON of the wrong shape.
-fn error_message(failure: &serde_json::Error, text: &[u8], alone: bool) -> String {
-    error_of(text, alone).unwrap_or_else(|| format!("json: {failure}"))
+fn malformed(failure: &serde_json::Error, text: &[u8], alone: bool) -> Error {
+    Error::Reply(error_of(text, alone).unwrap_or_else(|| format!("json: {failure}")))
 }
 
 #[cfg(test)]
@@ -275,7 +281,7 @@ mod tests {
             ),
         ] {
             let failure = document::<Line<'_>>(text.as_bytes()).unwrap_err();
-            assert_eq!(failure, expected, "{text:?}");
+            assert_eq!(failure.to_string(), expected, "{text:?}");
         }
     }
 
@@ -320,8 +326,8 @@ mod tests {
                 .err()
         });
         assert_eq!(
-            failure.as_deref(),
-            Some("a JSON value longer than 1048576 bytes")
+            failure,
+            Some(Error::reply("a JSON value longer than 1048576 bytes"))
         );
     }
 
@@ -357,6 +363,6 @@ mod tests {
                 Ok(())
             })
             .unwrap();
-        assert_eq!(documents.finish().unwrap_err(), "unexpected EOF");
+        assert_eq!(documents.finish(), Err(Error::reply("unexpected EOF")));
     }
 }

@@ -77,20 +77,21 @@ use tracing::warn;
 pub use self::batch_walk::{BatchWalk, WalkError};
 pub use self::bitswap::{Downloads, Traffic};
 pub use self::command::Output;
-pub use self::connection::Link;
+pub use self::connection::ConnectionState;
 pub use self::connection_fault::ConnectionFault;
 use self::durability::Durability;
 pub use self::durability::{Disconnection, Synced, is_inline_leaf};
 pub use self::frontier::Frontier;
 pub use self::gc_lock::GcLock;
 pub use self::hashing::AnyCid;
+pub use self::http_proxy::UnusableProxy;
 use self::http_proxy::{HttpProxy, ProxyChoice};
 pub use self::in_process::{InProcessBody, InProcessDaemon};
 pub use self::local::LocalContent;
 use self::local::LookupBreaker;
-pub use self::lower::UNOBSERVED;
 pub use self::ls::PinState;
 pub use self::measure::DagSize;
+pub use self::no_response::{BadRedirect, NoResponse};
 pub use self::pin::{PIN_UNCONFIRMED, Progress, origins_to_try};
 pub use self::probe::Probed;
 pub use self::repo_verify::CorruptBlocks;
@@ -147,8 +148,8 @@ pub enum Error {
         method: &'static str,
         /// The URL of the request.
         url: String,
-        /// The cause of the failure, in Go's wording.
-        cause: String,
+        /// The cause of the failure.
+        cause: NoResponse,
     },
     /// The call timed out or stalled while it waited for the rate limiter or read the response.
     #[error("{0}")]
@@ -156,6 +157,9 @@ pub enum Error {
     /// The response could not be read or is malformed.
     #[error("{0}")]
     Reply(String),
+    /// The daemon has not begun to pin local blocks in time.
+    #[error("the IPFS daemon cannot pin while it collects garbage or waits to; try again later")]
+    Busy,
     /// The unpin was refused because `unpin_disable` is set.
     #[error("ipfs unpinning is disallowed by configuration on this peer")]
     UnpinDisabled,
@@ -171,6 +175,16 @@ pub enum Error {
 }
 
 impl Error {
+    /// Creates an [`Error::Reply`].
+    pub fn reply(cause: impl fmt::Display) -> Self {
+        Self::Reply(cause.to_string())
+    }
+
+    /// Returns whether the daemon has not begun to pin local blocks, as during a collection.
+    pub const fn is_busy(&self) -> bool {
+        matches!(self, Self::Busy)
+    }
+
     /// Returns whether a pin was aborted because it made no progress.
     pub fn is_stall(&self) -> bool {
         self.abort_cause() == Some(Cause::Canceled)
@@ -184,8 +198,12 @@ impl Error {
     /// Returns why the client aborted the call, if it did.
     fn abort_cause(&self) -> Option<Cause> {
         match self {
-            Self::Limit(cause) => Some(*cause),
-            Self::Unreachable { cause, .. } => no_response::abort_cause(cause),
+            // An abort before the response is `Unreachable`, because Go then prints the URL.
+            Self::Limit(cause)
+            | Self::Unreachable {
+                cause: NoResponse::Aborted(cause),
+                ..
+            } => Some(*cause),
             _ => None,
         }
     }
@@ -355,10 +373,11 @@ impl Client {
     /// Creates a client with the given options, without contacting the daemon.
     pub fn with_options(options: Options) -> Result<Self, Error> {
         let address = &options.node_multiaddress;
-        let address =
-            endpoint(&parse_multiaddr(address).map_err(Error::Argument)?).map_err(|_| {
-                Error::Argument(format!("{address} is not an address that can be dialled"))
-            })?;
+        let parsed =
+            parse_multiaddr(address).map_err(|cause| Error::Argument(cause.to_string()))?;
+        let address = endpoint(&parsed).map_err(|_| {
+            Error::Argument(format!("{address} is not an address that can be dialled"))
+        })?;
 
         let proxy = HttpProxy::of(&address, http_proxy::process);
         Self::with_endpoint(address, proxy, options)

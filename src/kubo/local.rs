@@ -27,10 +27,6 @@ const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
 /// How long a pin of local content may run before the daemon is asked whether it has the whole DAG.
 const CHECK_DAG_AFTER: Duration = Duration::from_secs(1);
 
-/// The error message if the daemon does not begin to pin local blocks in time.
-const BUSY: &str =
-    "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
-
 /// How much of a pin's content the daemon had locally.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocalContent {
@@ -76,13 +72,6 @@ impl LookupBreaker {
     ) -> Result<LocalContent, Error> {
         *self.0.lock() = Some((Instant::now() + span, result.clone()));
         result
-    }
-}
-
-impl Error {
-    /// Returns whether the daemon has not begun to pin local blocks, as during a collection.
-    pub fn is_busy(&self) -> bool {
-        matches!(self, Self::Reply(message) if message == BUSY)
     }
 }
 
@@ -170,9 +159,7 @@ impl Client {
             missing = self.missing_block(cid), if depth != 0 => Err(missing),
         };
         match pinned {
-            Err(cause) if cause.is_stall() && !has_lock() => {
-                return Err(Error::Reply(BUSY.to_owned()));
-            }
+            Err(cause) if cause.is_stall() && !has_lock() => return Err(Error::Busy),
             pinned => pinned?,
         }
 

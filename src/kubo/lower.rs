@@ -30,11 +30,6 @@ use super::request::Limit;
 use super::upload::Outgoing;
 use super::{Client, Error, IpfsPinStatus};
 
-/// The reason why a pin of a lower Go cluster does not count.
-pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy \
-    has not pinned all of the content; if you have checked that another daemon there has, set \
-    pin_tracker.verify.trust_go_cluster on this peer";
-
 /// The daemon's pins are listed again after this multiple of the time that the last listing took,
 /// at the earliest.
 const IDLE_FACTOR: u32 = 10;
@@ -257,18 +252,17 @@ impl Client {
             .await?;
 
         while let Some(chunk) = reply.chunk().await? {
-            let read = documents.feed(&chunk, |lines| {
+            documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<VerifyLine<'_>>()? {
                     let cid = parse_cid(&line.cid.0).ok();
                     hashes.extend(cid.map(|cid| self.inner.go_cluster.hasher.hash_one(cid)));
                 }
                 Ok(())
-            });
-            read.map_err(Error::Reply)?;
+            })?;
             reply.limit = Limit::after(LISTING_TIMEOUT);
         }
 
-        documents.finish().map_err(Error::Reply)?;
+        documents.finish()?;
         Ok(DaemonPins {
             hashes,
             listed_at: Instant::now(),

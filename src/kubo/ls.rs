@@ -142,15 +142,15 @@ impl Client {
                 }
 
                 if !line.cid.0.is_empty() {
-                    parse_cid(&line.cid.0)?;
+                    parse_cid(&line.cid.0).map_err(Error::reply)?;
                 }
                 found = Some(line.into_state(self.is_unobserved(cid)));
                 Ok(())
             });
 
-            if let Err(text) = read {
+            if let Err(cause) = read {
                 error!(target: "ipfshttp", "error parsing pin/ls?arg=cid response");
-                return Err(Error::Reply(text));
+                return Err(cause);
             }
             if let Some(message) = failure {
                 return Err(reply.failure(message));
@@ -163,7 +163,7 @@ impl Client {
         }
 
         error!(target: "ipfshttp", "error parsing pin/ls?arg=cid response");
-        documents.finish().map_err(Error::Reply)?;
+        documents.finish()?;
         Err(Error::Reply("EOF".into()))
     }
 
@@ -262,7 +262,7 @@ impl Client {
         let mut failure = None;
 
         while let Some(chunk) = reply.chunk().await? {
-            let read = documents.feed(&chunk, |lines| {
+            documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<LsLine<'_>>()? {
                     match &*line.message.0 {
                         "" => n_held += 1,
@@ -270,8 +270,7 @@ impl Client {
                     }
                 }
                 Ok(())
-            });
-            read.map_err(Error::Reply)?;
+            })?;
         }
 
         failure.map_or(Ok(n_held), |message| Err(reply.failure(message)))
@@ -373,11 +372,13 @@ impl Listing {
                 error!(target: "ipfshttp", "{text}");
                 Error::Reply(text)
             }
-            Error::Reply(text) => undecodable(text),
+            Error::Reply(_) => undecodable(&failure),
             failure => failure,
         })?;
         let Some(chunk) = chunk else {
-            self.documents.finish().map_err(undecodable)?;
+            self.documents
+                .finish()
+                .map_err(|cause| undecodable(&cause))?;
             self.reply = None;
             return Ok(());
         };
@@ -394,7 +395,7 @@ impl Listing {
                     ready.push_back(Err(reply.failure(line.message.0.into_owned())));
                     return Ok(());
                 }
-                let cid = parse_cid(&line.cid.0)?;
+                let cid = parse_cid(&line.cid.0).map_err(Error::reply)?;
                 if is_requested(&line) {
                     *n_listed += 1;
                     ready.push_back(Ok((cid, line.pin_status())));
@@ -403,9 +404,9 @@ impl Listing {
             Ok(())
         });
 
-        if let Err(text) = read {
+        if let Err(cause) = read {
             // The error is queued last, so that the valid lines before it are delivered first.
-            self.ready.push_back(Err(undecodable(text)));
+            self.ready.push_back(Err(undecodable(&cause)));
         }
         Ok(())
     }
@@ -428,6 +429,6 @@ impl Listing {
     }
 }
 
-fn undecodable(text: String) -> Error {
-    Error::Reply(format!("error decoding ipfs pin: {text}"))
+fn undecodable(cause: &Error) -> Error {
+    Error::Reply(format!("error decoding ipfs pin: {cause}"))
 }

@@ -51,18 +51,18 @@ impl Client {
             n_blocks: 0,
         };
         while let Some(chunk) = reply.chunk().await? {
-            let read = documents.feed(&chunk, |lines| {
+            documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<StatLine<'_>>()? {
                     size.n_bytes = line.n_bytes;
                     size.n_blocks = line.n_blocks;
                 }
                 Ok(())
-            });
-            read.map_err(Error::Reply)?;
+            })?;
 
             if size.n_bytes > max_bytes {
                 return Ok(None);
             }
+            // Each line stands for a block that has arrived, so the deadline starts again.
             reply.limit = stall_limit();
         }
 
@@ -88,6 +88,7 @@ impl Client {
         {
             let block = match fetched {
                 Ok(block) => block,
+                // `dag/stat` would only wait for the same block a second time.
                 Err(cause) if cause.is_late() => return Err(cause),
                 Err(_) => break,
             };
@@ -100,6 +101,8 @@ impl Client {
             while running.len() < MAX_IN_FLIGHT
                 && let Ok(Some((link, ()))) = todo.pop()
             {
+                // Once the table is full, further blocks are skipped. The sum may be too low,
+                // because `dag/stat` follows, but never too high, because it refuses the DAG.
                 if matches!(seen.insert(Fingerprint::of(&link.cid), ()), Ok(true)) {
                     running.push(fetch(link.cid));
                 }

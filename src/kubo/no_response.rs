@@ -1,12 +1,8 @@
-//! The reasons why a request gets no final response, and their form in the public [`Error`].
-//!
-//! The released [`Error::Unreachable`] holds its cause as text. This module alone writes that text
-//! and reads it back.
+//! The reasons why a request gets no final response.
 
-use std::io;
+use std::fmt::Display;
 use std::sync::Arc;
 
-use cluster_http::client;
 use http::Method;
 
 use super::http_proxy::UnusableProxy;
@@ -14,45 +10,52 @@ use super::request::MAX_REDIRECTS;
 use super::{Cause, Error};
 
 /// Why a request got no final response. The messages are those of Go's `net/http`.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NoResponse {
+///
+/// A failure of the connection is kept as text, because an [`Error`] is cloned and compared.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NoResponse {
     /// The request stalled, or its deadline passed.
     #[error("{0}")]
     Aborted(Cause),
     /// The connection could not be made, or broke.
     #[error("{0}")]
-    Http(client::Error),
+    Connection(String),
     /// The connection to the HTTP proxy could not be made.
     #[error("proxyconnect tcp: {0}")]
-    ProxyConnect(client::Error),
+    ProxyConnect(String),
     /// The request was not sent, because it would have bypassed the HTTP proxy.
     #[error("{0}")]
     Proxy(UnusableProxy),
     /// Another request could not connect while this one waited for the rate limiter.
     #[error("{0}")]
     OtherRequestFailed(Arc<str>),
-    /// The daemon of a simulation is not running.
-    #[error("{0}")]
-    InProcess(io::Error),
     /// The response is a redirect that cannot be followed.
     #[error("{0}")]
     Redirect(BadRedirect),
 }
 
 /// Why a redirect cannot be followed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum BadRedirect {
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BadRedirect {
+    /// The `Location` header is not ASCII.
     #[error("failed to parse Location header")]
     NotText,
+    /// This location is not a URL.
     #[error("failed to parse Location header {0:?}")]
     Invalid(String),
+    /// The location has this scheme, and not `http`.
     #[error("unsupported protocol scheme {0:?}")]
     Scheme(String),
+    /// The redirects do not end.
     #[error("stopped after {MAX_REDIRECTS} redirects")]
     TooMany,
 }
 
 impl NoResponse {
+    pub(super) fn connection(cause: impl Display) -> Self {
+        Self::Connection(cause.to_string())
+    }
+
     /// Converts this reason to the error of a request to `url`.
     pub(super) fn into_error(self, method: &Method, url: String) -> Error {
         let method = if *method == Method::GET {
@@ -64,16 +67,9 @@ impl NoResponse {
         Error::Unreachable {
             method,
             url,
-            cause: self.to_string(),
+            cause: self,
         }
     }
-}
-
-/// Recovers [`NoResponse::Aborted`] from the cause in an [`Error::Unreachable`].
-pub(super) fn abort_cause(text: &str) -> Option<Cause> {
-    [Cause::Canceled, Cause::DeadlineExceeded]
-        .into_iter()
-        .find(|cause| cause.to_string() == text)
 }
 
 #[cfg(test)]
@@ -86,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn an_abort_survives_the_conversion_to_the_public_error() {
+    fn an_abort_is_a_stall_or_a_late_call() {
         let stalled = NoResponse::Aborted(Cause::Canceled);
         let late = NoResponse::Aborted(Cause::DeadlineExceeded);
 
@@ -98,7 +94,7 @@ mod tests {
     fn other_reasons_are_no_aborts() {
         for cause in [
             NoResponse::OtherRequestFailed("connect: connection refused".into()),
-            NoResponse::Redirect(BadRedirect::Invalid(Cause::Canceled.to_string())),
+            NoResponse::connection(Cause::Canceled),
             NoResponse::Redirect(BadRedirect::TooMany),
         ] {
             assert_eq!(stall_and_late(cause), (false, false));

@@ -283,7 +283,7 @@ impl Client {
         while let Some(chunk) = reply.chunk().await? {
             let mut has_progress = false;
             let mut failure = None;
-            let read = documents.feed(&chunk, |lines| {
+            documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<ProgressLine<'_>>()? {
                     if !line.message.0.is_empty() {
                         failure = Some(line.message.0.into_owned());
@@ -306,9 +306,7 @@ impl Client {
                     }
                 }
                 Ok(())
-            });
-
-            read.map_err(Error::Reply)?;
+            })?;
             if let Some(message) = failure {
                 return Err(reply.failure(message));
             }
@@ -318,7 +316,7 @@ impl Client {
             }
         }
 
-        documents.finish().map_err(Error::Reply)?;
+        documents.finish()?;
         if is_confirmed {
             Ok(())
         } else {

@@ -43,13 +43,11 @@ pub(super) enum Body {
 impl Body {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         match self {
-            Self::Http(body) => Pin::new(body)
-                .poll_frame(cx)
-                .map_err(|cause| Error::Reply(cause.to_string())),
+            Self::Http(body) => Pin::new(body).poll_frame(cx).map_err(Error::reply),
             Self::InProcess(chunks) => chunks
                 .poll_next_unpin(cx)
                 .map_ok(Frame::data)
-                .map_err(|cause| Error::Reply(cause.to_string())),
+                .map_err(Error::reply),
         }
     }
 }
@@ -117,7 +115,7 @@ impl Reply {
         };
 
         loop {
-            let chunk = inflate.decode().map_err(Error::Reply)?;
+            let chunk = inflate.decode().map_err(Error::reply)?;
             if !chunk.is_empty() {
                 self.inflate = Some(inflate);
                 return Ok(Some(chunk));
@@ -126,7 +124,7 @@ impl Reply {
             match self.frame().await? {
                 Some(compressed) => inflate.feed(compressed),
                 None => {
-                    let rest = inflate.finish().map_err(Error::Reply)?;
+                    let rest = inflate.finish().map_err(Error::reply)?;
                     return Ok(Some(rest).filter(|rest| !rest.is_empty()));
                 }
             }

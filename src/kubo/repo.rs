@@ -124,7 +124,7 @@ impl Client {
         let mut trash_bytes = 0;
         if let Some(source) = self.inner.reclaimable.get().cloned() {
             let measured = tokio::task::spawn_blocking(move || source()).await;
-            trash_bytes = measured.map_err(|cause| Error::Reply(cause.to_string()))?;
+            trash_bytes = measured.map_err(Error::reply)?;
         }
         Ok(RepoUsage { stat, trash_bytes })
     }
@@ -138,10 +138,8 @@ impl Client {
             .call("repo/stat?size-only=true", self.request_limit())
             .await?;
 
-        let reply: RepoStatReply<'_> = json::document(&body).map_err(|text| {
-            error!(target: "ipfshttp", "{text}");
-            Error::Reply(text)
-        })?;
+        let reply: RepoStatReply<'_> =
+            json::document(&body).inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))?;
 
         let storage_max = if self.is_disk_full() {
             reply.storage_max.min(reply.repo_size)
@@ -186,7 +184,7 @@ impl Client {
             .daemon
             .call(command, self.request_limit())
             .await?;
-        let reply: FileStatReply<'_> = json::document(&body).map_err(Error::Reply)?;
+        let reply: FileStatReply<'_> = json::document(&body)?;
         Ok(reply.size)
     }
 
@@ -226,7 +224,7 @@ impl Client {
 
                     let key = match &*line.key.cid.0 {
                         "" => None,
-                        text => Some(parse_cid(text)?),
+                        text => Some(parse_cid(text).map_err(Error::reply)?),
                     };
                     keys.push(RepoGcKey {
                         key,
@@ -236,10 +234,7 @@ impl Client {
                 Ok(())
             });
 
-            read.map_err(|text| {
-                error!(target: "ipfshttp", "{text}");
-                Error::Reply(text)
-            })?;
+            read.inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))?;
             match failure {
                 Some(message) if is_summary(&message, keys) => {}
                 Some(message) => return Err(reply.failure(message)),
@@ -247,7 +242,7 @@ impl Client {
             }
         }
 
-        documents.finish().map_err(Error::Reply)
+        documents.finish()
     }
 
     /// Returns the content of a block.

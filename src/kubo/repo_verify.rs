@@ -109,16 +109,14 @@ impl Client {
 /// Returns the messages in a chunk of a `repo/verify` response. Most lines have only a count.
 fn messages_in(documents: &mut Documents, chunk: &[u8]) -> Result<Vec<String>, Error> {
     let mut messages = Vec::new();
-    let read = documents.feed(chunk, |lines| {
+    documents.feed(chunk, |lines| {
         while let Some(line) = lines.next::<RepoVerifyLine<'_>>()? {
             if !line.message.0.is_empty() {
                 messages.push(line.message.0.into_owned());
             }
         }
         Ok(())
-    });
-
-    read.map_err(Error::Reply)?;
+    })?;
     Ok(messages)
 }
 

@@ -72,6 +72,7 @@ impl Limit {
     pub(super) async fn enforce<T>(self, work: impl Future<Output = T>) -> Result<T, Cause> {
         match self.at {
             None => Ok(work.await),
+            // `timeout_at` would poll the work once, which may send a request that is already late.
             Some(_) if self.is_expired() => Err(self.cause),
             Some(at) => tokio::time::timeout_at(at, work)
                 .await
@@ -224,6 +225,7 @@ impl Daemon {
         let Some(first) = reply.chunk().await? else {
             return Ok(Bytes::new());
         };
+        // A response of one chunk is returned without a copy.
         let Some(second) = reply.chunk().await? else {
             return Ok(first);
         };
@@ -272,6 +274,7 @@ impl Daemon {
                 .map_err(|cause| self.unreachable(path, NoResponse::OtherRequestFailed(cause)))?;
         }
 
+        // A guard counts the failure, because the caller may drop this future at any await.
         let mut in_flight = InFlight {
             throttle: &self.throttle,
             has_response: false,
@@ -332,7 +335,7 @@ impl Daemon {
             };
             let (status, body) = response
                 .await
-                .map_err(|cause| self.unreachable(path, NoResponse::InProcess(cause)))?;
+                .map_err(|cause| self.unreachable(path, NoResponse::connection(cause)))?;
 
             in_flight.has_response = true;
             self.throttle.on_response();
@@ -389,6 +392,7 @@ impl Daemon {
         }
 
         let was_known = kind.is_known && kind.is_cluster == is_cluster;
+        // An error page may come from a reverse proxy, so only a success shows that this is Kubo.
         kind.is_kubo = !is_cluster && is_success;
         kind.is_cluster = is_cluster;
         kind.is_known = is_known || was_known;
@@ -438,15 +442,16 @@ impl Daemon {
             .insert(EXPECT, HeaderValue::from_static("100-continue"));
 
         let opened = limit.enforce(self.server.connect()).await?;
-        let link = opened.map_err(|cause| self.failed(&target, NoResponse::Http(cause)))?;
-        let has_received = link.has_received();
+        let connection =
+            opened.map_err(|cause| self.failed(&target, NoResponse::connection(cause)))?;
+        let has_received = connection.has_received();
         let daemon = Arc::clone(self);
         let path = path.to_owned();
 
         let exchange = Box::pin(async move {
-            match link.send(request).await {
+            match connection.send(request).await {
                 Ok(response) => Ok(daemon.reply(&path, response)),
-                Err(cause) => Err(daemon.failed(&target, NoResponse::Http(cause))),
+                Err(cause) => Err(daemon.failed(&target, NoResponse::connection(cause))),
             }
         });
         Ok(Deferred {
@@ -545,7 +550,10 @@ impl Daemon {
 
         if let Some(other_host) = &target.other_host {
             let server = Client::with_bodies(other_host.clone());
-            return server.send_as_is(request).await.map_err(NoResponse::Http);
+            return server
+                .send_as_is(request)
+                .await
+                .map_err(NoResponse::connection);
         }
 
         self.server
@@ -559,13 +567,13 @@ impl Daemon {
     fn on_send_error(&self, failure: client::Error) -> NoResponse {
         let has_connected = !matches!(failure, client::Error::Dial { .. } | client::Error::Tls(_));
         if has_connected {
-            return NoResponse::Http(failure);
+            return NoResponse::connection(failure);
         }
 
         let cause = if self.proxy.is_some() {
-            NoResponse::ProxyConnect(failure)
+            NoResponse::ProxyConnect(failure.to_string())
         } else {
-            NoResponse::Http(failure)
+            NoResponse::connection(failure)
         };
         self.throttle.on_connect_error(&cause.to_string());
         cause

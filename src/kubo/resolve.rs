@@ -38,10 +38,9 @@ impl Client {
             .daemon
             .call(&request, self.request_limit())
             .await?;
-        let reply: ResolveReply<'_> = json::document(&body).map_err(|text| {
-            error!(target: "ipfshttp", "could not unmarshal response: {text}");
-            Error::Reply(text)
-        })?;
+        let reply: ResolveReply<'_> = json::document(&body).inspect_err(
+            |cause| error!(target: "ipfshttp", "could not unmarshal response: {cause}"),
+        )?;
 
         let resolved = parse(&reply.path.0).map_err(|cause| {
             error!(target: "ipfshttp", "invalid path in response: {cause}");

@@ -46,8 +46,8 @@ impl Client {
     /// Returns the daemon's peer ID and addresses. Addresses that cannot be parsed are skipped.
     pub async fn id(&self) -> Result<IpfsId, Error> {
         let body = self.inner.daemon.call("id", self.request_limit()).await?;
-        let reply: IdReply<'_> = json::document(&body).map_err(Error::Reply)?;
-        let id = parse_peer_id(&reply.id.0).map_err(Error::Reply)?;
+        let reply: IdReply<'_> = json::document(&body)?;
+        let id = parse_peer_id(&reply.id.0).map_err(Error::reply)?;
 
         let mut addresses = Vec::with_capacity(reply.addresses.len());
         for text in &reply.addresses {
@@ -85,11 +85,11 @@ impl Client {
     pub async fn swarm_routes(&self) -> Result<HashMap<PeerId, Route>, Error> {
         let daemon = &self.inner.daemon;
         let body = daemon.call("swarm/peers", self.request_limit()).await?;
-        let reply: SwarmPeersReply<'_> = json::document(&body).map_err(Error::Reply)?;
+        let reply: SwarmPeersReply<'_> = json::document(&body)?;
 
         let mut routes = HashMap::new();
         for connection in &reply.peers {
-            let peer = parse_peer_id(&connection.peer.0).map_err(Error::Reply)?;
+            let peer = parse_peer_id(&connection.peer.0).map_err(Error::reply)?;
             let route = routes.entry(peer).or_insert(Route::Relayed);
             if !connection.addr.0.contains("/p2p-circuit") {
                 *route = Route::Direct;
@@ -112,10 +112,10 @@ impl Client {
 }
 
 fn parse_peers(body: &[u8]) -> Result<Vec<PeerId>, Error> {
-    let reply: SwarmPeersReply<'_> = json::document(body).map_err(Error::Reply)?;
+    let reply: SwarmPeersReply<'_> = json::document(body)?;
     reply
         .peers
         .iter()
-        .map(|peer| parse_peer_id(&peer.peer.0).map_err(Error::Reply))
+        .map(|peer| parse_peer_id(&peer.peer.0).map_err(Error::reply))
         .collect()
 }

@@ -96,31 +96,34 @@ async fn ping_is_broken_only_if_it_was_sent_and_has_failed() {
     let daemon = PEER_ID.parse().unwrap();
     let after_start = |line: &str| format!(r#"{{"Success":true,"Text":"PING x."}}{line}"#);
 
-    for (body, link) in [
+    for (body, state) in [
         (
             after_start(r#"{"Success":true,"Time":1,"Text":""}"#),
-            Link::Works,
+            ConnectionState::Works,
         ),
-        (after_start(""), Link::Broken(ConnectionFault::NoResponse)),
+        (
+            after_start(""),
+            ConnectionState::Broken(ConnectionFault::NoResponse),
+        ),
         (
             after_start(r#"{"Text":"Ping error: stream reset"}"#),
-            Link::Broken(ConnectionFault::Closed),
+            ConnectionState::Broken(ConnectionFault::Closed),
         ),
         (
             after_start(r#"{"Text":"Ping error: stream reset by peer: error 4098"}"#),
-            Link::Unknown,
+            ConnectionState::Unknown,
         ),
         (
             r#"{"Success":true,"Text":"Looking up peer x"}"#.to_owned(),
-            Link::Unknown,
+            ConnectionState::Unknown,
         ),
     ] {
         kubo.set_rules(vec![Rule::reply("ping", "200 OK", &body)]);
-        assert_eq!(client.ping(&daemon).await, link, "{body}");
+        assert_eq!(client.ping(&daemon).await, state, "{body}");
     }
 
     kubo.set_rules(vec![Rule::reply("ping", "403 Forbidden", "denied")]);
-    assert_eq!(client.ping(&daemon).await, Link::Works);
+    assert_eq!(client.ping(&daemon).await, ConnectionState::Works);
 }
 
 // The following tests check the bytes of requests.

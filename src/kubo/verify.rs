@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster_types::api::failure::UNOBSERVED;
 use cluster_types::api::is_no_space;
 use cluster_types::{Cid, Pin, TrackerStatus};
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ use super::json::{self, Documents, Text};
 use super::pin::{Progress, StallTimer};
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Client, Error, IpfsPinStatus, UNOBSERVED};
+use super::{Client, Error, IpfsPinStatus};
 
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
 pub(super) const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -384,7 +385,7 @@ impl Client {
         let mut documents = Documents::default();
         while let Some(chunk) = reply.chunk().await? {
             let mut failure = None;
-            let read = documents.feed(&chunk, |lines| {
+            documents.feed(&chunk, |lines| {
                 while let Some(line) = lines.next::<RefLine<'_>>()? {
                     if !line.error.0.is_empty() {
                         failure = Some(line.error.0.into_owned());
@@ -392,15 +393,13 @@ impl Client {
                     }
                 }
                 Ok(())
-            });
-
-            read.map_err(Error::Reply)?;
+            })?;
             if let Some(message) = failure {
                 return Err(reply.failure(message));
             }
             reply.limit = stall.limit(Instant::now());
         }
 
-        documents.finish().map_err(Error::Reply)
+        documents.finish()
     }
 }

@@ -15,7 +15,7 @@ use cluster_types::go::time::Time;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
-use wire::replicas::Reason;
+use wire::replicas::{BEING_FETCHED, LOST_BELOW, Reason};
 
 use super::operation::Resumed;
 use super::retry::{Cause, Failure};
@@ -24,10 +24,6 @@ use super::{Shared, Tracker};
 /// Minimum time between two updates. Each compares the whole list, which is long after the loss of
 /// a disk.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
-
-// Outbox rows and pin statuses carry only these messages, so `Reason::from_message` must know them.
-const BEING_FETCHED: &str = "the node is fetching them again";
-const LOST_BELOW: &str = "the lower cluster has no available replica";
 
 /// Returns the failure of a pin that is on the list.
 pub(super) fn failure(ipfs: &kubo::Client) -> Failure {
@@ -158,10 +154,5 @@ mod tests {
             assert_eq!(row.retry_state.reason, reason);
             assert_eq!(was_listed(&row), is_listed);
         }
-    }
-
-    #[test]
-    fn the_status_of_an_unobserved_pin_gives_its_reason() {
-        assert_eq!(Reason::from_message(kubo::UNOBSERVED), Reason::Unobserved);
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
+use cluster_types::api::failure::UNOBSERVED;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{Cid, PeerId, Pin, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -474,7 +475,7 @@ impl Shared {
         if reason == Reason::Unobserved || needs_root_check && !self.ipfs.recheck_root(&cid).await?
         {
             return Ok(Evidence {
-                error: kubo::UNOBSERVED.into(),
+                error: UNOBSERVED.into(),
                 reason: Reason::Unobserved,
                 ..Evidence::new(Replica::Unknown, status)
             });

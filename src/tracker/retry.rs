@@ -85,6 +85,7 @@ impl Failure {
 impl From<kubo::Error> for Failure {
     fn from(error: kubo::Error) -> Self {
         let cause = match &error {
+            // Aborts come first, because one that precedes the response is `Unreachable` too.
             error if error.is_stall() => Cause::Stalled,
             error if error.is_late() => Cause::Unanswered,
             kubo::Error::Unreachable { .. } => Cause::NotTried,
@@ -182,6 +183,8 @@ fn format_clock(at: Time) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kubo::NoResponse;
+
     use super::*;
 
     /// A fixed time, 2026-01-02T13:04:05Z.
@@ -218,10 +221,10 @@ mod tests {
     #[test]
     fn client_errors_map_to_causes() {
         let cause = |error: kubo::Error| Failure::from(error).cause;
-        let unreachable = |cause: &str| kubo::Error::Unreachable {
+        let unreachable = |cause| kubo::Error::Unreachable {
             method: "Post",
             url: "http://127.0.0.1:5001".into(),
-            cause: cause.into(),
+            cause,
         };
         for (canceled, late) in [
             (
@@ -229,8 +232,8 @@ mod tests {
                 kubo::Error::Limit(kubo::Cause::DeadlineExceeded),
             ),
             (
-                unreachable("context canceled"),
-                unreachable("context deadline exceeded"),
+                unreachable(NoResponse::Aborted(kubo::Cause::Canceled)),
+                unreachable(NoResponse::Aborted(kubo::Cause::DeadlineExceeded)),
             ),
         ] {
             assert_eq!(
@@ -238,7 +241,8 @@ mod tests {
                 (Cause::Stalled, Cause::Unanswered)
             );
         }
-        assert_eq!(cause(unreachable("connection refused")), Cause::NotTried);
+        let refused = NoResponse::Connection("connection refused".into());
+        assert_eq!(cause(unreachable(refused)), Cause::NotTried);
         assert_eq!(cause(kubo::Error::UnpinDisabled), Cause::Forbidden);
     }
 
@@ -251,7 +255,7 @@ mod tests {
         let unreachable = kubo::Error::Unreachable {
             method: "Post",
             url: "http://127.0.0.1:5001".into(),
-            cause: words.into(),
+            cause: NoResponse::Connection(words.into()),
         };
         let returned = |status| kubo::Error::Daemon {
             path: "pin/add".into(),

@@ -231,6 +231,7 @@ impl Worker {
             () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
         };
 
+        // The release is outside the `select!`, so that no abort drops it halfway.
         if let Ok(WorkResult::HandedOver(permit)) = result {
             result = Box::pin(self.release(job, &permit)).await;
         }
@@ -280,6 +281,7 @@ impl Worker {
             shared.report(operation);
         }
 
+        // The job is registered under the lock that took it, so whoever replaces it can abort it.
         let running = Running::default();
         state.running.insert(job.id, running.clone());
         Some((job, running))
@@ -420,6 +422,7 @@ impl Worker {
 
         let mut watch = ProgressWatch::new(run);
         loop {
+            // The waiter is created before the state is read, so that no wakeup is lost.
             let queued = shared.pin_queued.notified();
             {
                 let mut state = shared.lock();

@@ -1,4 +1,8 @@
 //! Reads the blocks of a DAG to learn its size, because the sizes that it states may be false.
+//!
+//! Nothing checks its result afterwards, so it may count too much but never too little, and fails
+//! on any block that it cannot read. The walk that fetches ahead for `kubo::Client::measure` must
+//! err in the other direction, which is why the two are separate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +71,7 @@ impl DagWalk {
     /// Returns the size of the next block, of which the root is the first. At most `n_in_flight`
     /// blocks are asked for ahead.
     pub(super) async fn next_size(&mut self, n_in_flight: usize) -> Result<Option<u64>> {
+        // One block is always asked for. With none running, the walk would seem to be complete.
         while self.running.len() < n_in_flight.clamp(1, MAX_IN_FLIGHT)
             && let Some((link, ())) = self.todo.pop().map_err(Error::internal)?
         {
