@@ -9,7 +9,7 @@ use cluster_types::go::query::Query;
 use cluster_types::{AddParams, AddedOutput, Cid};
 use futures::TryStreamExt as _;
 use futures::stream::{self, StreamExt as _};
-use http::Method;
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -152,5 +152,5 @@ impl OutputReader {
 }
 
 fn failure(message: String) -> Error {
-    Error { code: 500, message }
+    Error::bad_response(StatusCode::INTERNAL_SERVER_ERROR, message)
 }

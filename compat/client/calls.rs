@@ -1,5 +1,6 @@
 //! One typed [`RestClient`] method for each route of the REST API.
 
+use cluster_api::{self as api, Code};
 use cluster_types::go::query::{Query, escape, path_escape};
 use cluster_types::{
     About, Activity, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
@@ -12,7 +13,7 @@ use http::Method;
 use serde_json::json;
 
 use super::request::Payload;
-use super::{Items, RestClient, Result};
+use super::{Error, ErrorKind, Items, RestClient, Result};
 
 impl RestClient {
     /// Returns the peer's identity, addresses and IPFS daemon (`GET /id`).
@@ -110,7 +111,7 @@ impl RestClient {
         let target = format!("/pins/{cid}/names?name={}", escape(name));
         match self.document(Method::DELETE, &target).await {
             Ok(pin) => Ok(Some(pin)),
-            Err(error) if error.message.trim() == cluster_types::api::PIN_NOT_FOUND => Err(error),
+            Err(error) if error.is(Code::PinNotFound) => Err(error),
             // Go and 0.4.0 lack the route, and 0.4.0 refuses a guest on every unknown route.
             Err(error) if matches!(error.code, 403..=405) => Ok(None),
             Err(error) => Err(error),
@@ -124,7 +125,7 @@ impl RestClient {
         let target = format!("/pins/{cid}/claims?party={party}");
         match self.document(Method::DELETE, &target).await {
             Ok(pin) => Ok(Some(pin)),
-            Err(error) if error.message.trim() == cluster_types::api::PIN_NOT_FOUND => Ok(None),
+            Err(error) if error.is(Code::PinNotFound) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -263,6 +264,20 @@ impl RestClient {
             .await
     }
 
+    /// Like [`Self::why`], but the explanation of a Go peer, which lacks that route, is assembled
+    /// from other calls.
+    pub async fn explain(&self, cid: Cid) -> Result<Why> {
+        match self.why(cid).await {
+            Err(error) if matches!(error.code, 404 | 405) => {}
+            why => return why,
+        }
+
+        api::composed_why(self, cid).await.map_err(|error| {
+            let kind = ErrorKind::Refusal(error.code);
+            Error::new(error.status().as_u16(), error, kind)
+        })
+    }
+
     /// Returns the download progress of the peers that are fetching a CID
     /// (`GET /pins/{cid}/fetching`).
     pub async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
@@ -297,10 +312,7 @@ impl RestClient {
     }
 
     async fn read_health(&self, path: &str) -> Result<HealthReport> {
-        let unsupported = || super::Error {
-            code: 404,
-            message: cluster_api::Error::no_health_summary().message,
-        };
+        let unsupported = || Error::refusal(404, api::Error::no_health_summary());
 
         let report: HealthReport = match self.document(Method::GET, path).await {
             Ok(report) => report,

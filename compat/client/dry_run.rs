@@ -38,10 +38,7 @@ impl Rehearsal {
             requests.push(format!("{method} {target}{body}"));
         }
 
-        Error {
-            code: 0,
-            message: "the request was not sent".into(),
-        }
+        Error::unanswered("the request was not sent")
     }
 }
 

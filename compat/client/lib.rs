@@ -11,6 +11,8 @@
 //!   response; any response, even a 5xx, is final.
 //! - A failure without a response has [`Error::code`] 0 and a message in Go's format,
 //!   `Get "<url>": <cause>`.
+//! - A Rust peer names the [`Code`](cluster_api::Code) of a refusal in a header, so that the body
+//!   stays Go's. Without that header, the code is derived from the status and the message.
 //! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error`
 //!   trailer.
 
@@ -18,7 +20,7 @@ mod add;
 mod calls;
 mod content;
 mod dry_run;
-mod failure;
+mod error;
 mod file_info;
 mod folders;
 #[cfg(feature = "in-process")]
@@ -46,45 +48,19 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use cluster_api::{self as api, ErrorKind};
 use cluster_http::tls;
 use cluster_types::{Multiaddr, Omissions};
 use http::HeaderValue;
 use parking_lot::Mutex;
 
 pub use self::dry_run::Rehearsal;
-pub use self::failure::TransportFailure;
+pub use self::error::{Error, ErrorKind, SetupError, TransportFailure};
 pub use self::methods::status_filter;
 pub use self::path::parse_path;
 pub use self::transport::Dialer;
 use self::transport::{Endpoint, Transports};
-pub use self::url::{ApiUrl, without_credentials};
+pub use self::url::{ApiUrl, UrlError, without_credentials};
 pub use self::wait::{Wait, WaitError};
-
-/// The error of a [`RestClient`] call, in the form that `ipfs-cluster-ctl` prints.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Error {
-    /// The HTTP status, or 0 if no response was received.
-    pub code: u16,
-    /// The peer's error message, or the reason why no response was received.
-    pub message: String,
-}
-
-impl From<Error> for api::Error {
-    fn from(error: Error) -> Self {
-        let kind = match error.code {
-            400 => ErrorKind::BadRequest,
-            401 | 403 => ErrorKind::Unauthorized,
-            404 => ErrorKind::NotFound,
-            _ => ErrorKind::Internal,
-        };
-        Self {
-            kind,
-            message: error.message,
-        }
-    }
-}
 
 /// The result of a [`RestClient`] call.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -148,8 +124,8 @@ fn is_loopback(host: &str) -> bool {
 
 /// A client for the REST API of a Rust or Go cluster peer.
 ///
-/// It has one method per route, and also implements [`ClusterApi`](cluster_api::ClusterApi). The
-/// documentation of `cluster_compat` has an example.
+/// It has one method per route, and also implements [`ClusterApi`](cluster_api::ClusterApi) as far
+/// as the routes allow. The documentation of `cluster_compat` has an example.
 #[derive(Debug, Clone)]
 pub struct RestClient {
     endpoints: Vec<Endpoint>,
@@ -169,7 +145,7 @@ pub struct RestClient {
 
 impl RestClient {
     /// Creates a client. Resolves DNS names, but sends no request.
-    pub async fn new(options: Options) -> std::result::Result<Self, String> {
+    pub async fn new(options: Options) -> std::result::Result<Self, SetupError> {
         Self::with_hosts(options, Vec::new()).await
     }
 
@@ -177,7 +153,7 @@ impl RestClient {
     pub async fn with_hosts(
         options: Options,
         hosts: Vec<Host>,
-    ) -> std::result::Result<Self, String> {
+    ) -> std::result::Result<Self, SetupError> {
         let transports = Transports {
             tls: options.tls,
             dialer: options.dialer,
@@ -212,9 +188,9 @@ impl RestClient {
     }
 
     /// Makes the client authenticate with a bearer token instead of a user name and password.
-    pub fn with_token(mut self, token: &str) -> std::result::Result<Self, String> {
+    pub fn with_token(mut self, token: &str) -> std::result::Result<Self, SetupError> {
         let mut value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes())
-            .map_err(|_| "the token cannot be sent in a header".to_owned())?;
+            .map_err(|_| SetupError::Unsendable("token"))?;
         value.set_sensitive(true);
         self.authorization = Some(value);
         Ok(self)
@@ -270,10 +246,10 @@ impl RestClient {
 }
 
 /// Returns the value of the `Authorization` header for basic authentication.
-fn basic_authorization(name: &str, password: &str) -> std::result::Result<HeaderValue, String> {
+fn basic_authorization(name: &str, password: &str) -> std::result::Result<HeaderValue, SetupError> {
     let text = BASE64_STANDARD.encode(format!("{name}:{password}"));
     let mut value = HeaderValue::from_maybe_shared(Bytes::from(format!("Basic {text}")))
-        .map_err(|_| "the credentials cannot be sent in a header".to_owned())?;
+        .map_err(|_| SetupError::Unsendable("credentials"))?;
     value.set_sensitive(true);
     Ok(value)
 }

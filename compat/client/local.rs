@@ -59,10 +59,7 @@ impl RestClient {
             None,
             cluster_rest::OtherServers::default(),
         )
-        .map_err(|error| Error {
-            code: 0,
-            message: error.to_string(),
-        })?;
+        .map_err(Error::unanswered)?;
 
         let dialer = Dialer::new(move |_| {
             let server = server.clone();

@@ -1,19 +1,24 @@
 //! The implementation of [`ClusterApi`] for [`RestClient`].
+//!
+//! A method without a route fails. Other routes could imitate some of them, but would drop a
+//! guarantee: `unpin` ends more claims than `release_pin`, and `allocation` may be stale.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_api::{self as api, ClusterApi, Error, EventFeed, Items, Result, Upload};
-use cluster_types::go::time::Duration;
-use cluster_types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph,
-    ContentEntry, ContentFormat, ContentPath, CreatedToken, Drain, EventBatch, EventFilter,
-    Fetching, GcReport, GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, IpfsRepoStat, ListedToken,
-    Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit,
-    PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, RemovedPin, RestoredPin, Revocation,
-    Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+use cluster_api::acknowledgement::Notice;
+use cluster_api::listing::{Confirmations, PinsetOutline};
+use cluster_api::{
+    self as api, Access, ClusterApi, DaemonResponse, Error, Existing, FetchLimits, FetchProgress,
+    Files, Import, Items, LocalBlocks, MfsWrite, Operations, PinRequest, Requester, Result, Upload,
 };
-use futures::{StreamExt, future};
+use cluster_http::admission::Admission;
+use cluster_types::{
+    About, AddParams, Alert, Bandwidths, Cid, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id,
+    ImportEvent, IpfsRepoStat, Metric, Page, Party, PeerId, Pin, PinOptions, PinQuery, PinTypes,
+    Privacy, Purpose, ReplicaCount, TrackerStatus, Version,
+};
+use futures::{StreamExt, future, stream};
 
 use super::{RestClient, parse_path};
 
@@ -29,14 +34,67 @@ fn no_route<T>(what: &str) -> Result<T> {
     )))
 }
 
+/// Returns the error for a trait whose operations are methods of the client.
+fn own_methods<T>(what: &str) -> Result<T> {
+    Err(Error::internal(format!(
+        "for {what} of a remote peer, call the methods of RestClient"
+    )))
+}
+
+/// Returns the parameters with which `POST /add` carries out an import.
+fn add_params(import: Import) -> Result<AddParams> {
+    api::check_default_options(&import.options)?;
+    if import.existing != Existing::Replace {
+        return no_route("keeping the options of a pin");
+    }
+
+    let mut params = import.params;
+    match import.local {
+        LocalBlocks::IfAllocated => {}
+        LocalBlocks::Only => params.local = true,
+        _ => return no_route("choosing whether the peer's own daemon gets the blocks"),
+    }
+    Ok(params)
+}
+
 #[async_trait]
 impl ClusterApi for RestClient {
+    fn files(&self) -> Result<Arc<dyn Files>> {
+        own_methods("the files")
+    }
+
+    fn operations(&self) -> Result<Arc<dyn Operations>> {
+        own_methods("the operations")
+    }
+
+    fn access(&self) -> Result<Arc<dyn Access>> {
+        own_methods("the tokens and shares")
+    }
+
+    /// The peer derives the party from the client's credentials.
+    fn acting_for(&self, _: Party) -> Option<Arc<dyn ClusterApi>> {
+        None
+    }
+
+    /// The peer does the waiting, and [`RestClient::has_unconfirmed_writes`] has its outcome.
+    fn reporting_to(self: Arc<Self>, _: Notice) -> Arc<dyn ClusterApi> {
+        self
+    }
+
     async fn id(&self) -> Result<Id> {
         Ok(RestClient::id(self).await?)
     }
 
     async fn version(&self) -> Result<Version> {
         Ok(RestClient::version(self).await?)
+    }
+
+    async fn about(&self) -> Result<About> {
+        match RestClient::about(self).await {
+            // Go peers lack the `/about` route, so 404 and 405 give the default values.
+            Err(error) if matches!(error.code, 404 | 405) => Ok(About::default()),
+            result => Ok(result?),
+        }
     }
 
     fn peers(&self) -> Items<Id> {
@@ -51,25 +109,21 @@ impl ClusterApi for RestClient {
         Ok(RestClient::peer_rm(self, peer).await?)
     }
 
-    async fn force_peer_rm(&self, peer: PeerId) -> Result<()> {
-        Ok(RestClient::force_peer_rm(self, peer).await?)
+    fn cluster_id(&self) -> Option<PeerId> {
+        None
+    }
+
+    /// A peer says so only in its responses to writes.
+    fn is_untrusted(&self) -> bool {
+        self.has_untrusted_writes()
+    }
+
+    fn privacy(&self) -> Privacy {
+        Privacy::Unknown
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
         Ok(RestClient::pin(self, pin.cid, &pin.options).await?)
-    }
-
-    async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        Ok(RestClient::unpin(self, cid).await?)
-    }
-
-    async fn take_down(&self, cid: Cid) -> Result<Pin> {
-        Ok(self.take_down_path(&format!("/ipfs/{cid}")).await?)
-    }
-
-    async fn remove_pin_name(&self, cid: Cid, name: &str) -> Result<Pin> {
-        let removed = RestClient::remove_pin_name(self, cid, name).await?;
-        removed.ok_or_else(|| Error::internal("this peer cannot remove single names of a pin"))
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
@@ -77,9 +131,47 @@ impl ClusterApi for RestClient {
         Ok(RestClient::pin_path(self, &path, &options).await?)
     }
 
+    async fn merge_pin(&self, _: PinRequest) -> Result<Pin> {
+        no_route("merging the options of a pin")
+    }
+
+    fn fetch_and_pin(&self, _: PinRequest, _: FetchLimits) -> Items<FetchProgress> {
+        stream::iter([no_route("waiting for the content of a pin")]).boxed()
+    }
+
+    fn add(&self, import: Import, upload: Box<dyn Upload>) -> Items<ImportEvent> {
+        let params = match add_params(import) {
+            Ok(params) => params,
+            Err(error) => return stream::iter([Err(error)]).boxed(),
+        };
+
+        let mut query = params.to_query();
+        query.set("stream-channels", "true");
+        let wraps = params.wrap_with_directory;
+        RestClient::add(self, &query, upload)
+            .map(move |output| Ok(ImportEvent::of_add(output?, wraps)))
+            .boxed()
+    }
+
+    async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        Ok(RestClient::unpin(self, cid).await?)
+    }
+
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
         let path = parse_path(path).map_err(Error::bad_request)?;
         Ok(RestClient::unpin_path(self, &path).await?)
+    }
+
+    async fn release_pin(&self, _: Cid, _: Requester) -> Result<()> {
+        no_route("releasing a pin for a requester")
+    }
+
+    async fn release_pin_for(&self, _: Cid, _: Cid, _: Requester) -> Result<()> {
+        no_route("waiting for the successor of a pin")
+    }
+
+    async fn release_pin_after(&self, _: Cid, _: Cid, _: Requester) -> Result<()> {
+        no_route("waiting for the successor of a pin")
     }
 
     async fn resolve(&self, _: &str) -> Result<Cid> {
@@ -98,12 +190,43 @@ impl ClusterApi for RestClient {
         Ok(RestClient::allocation(self, cid).await?)
     }
 
+    async fn allocation_for_write(&self, _: Cid) -> Result<Pin> {
+        no_route("reading a pin with a quorum")
+    }
+
+    async fn submitted_allocation(&self, _: Cid) -> Result<Pin> {
+        no_route("reading a pin that waits in a batch")
+    }
+
+    async fn pinset_outline(&self) -> Result<Option<PinsetOutline>> {
+        Ok(None)
+    }
+
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         Ok(RestClient::status(self, cid, local).await?)
     }
 
+    async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+        future::join_all(cids.iter().map(|cid| ClusterApi::status(self, *cid, local))).await
+    }
+
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         items(RestClient::status_all(self, &status_filter(filter), local))
+    }
+
+    async fn replica_counts(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
+        match RestClient::replica_counts(self, cids, purpose).await? {
+            Some(counts) => Ok(counts),
+            None => api::composed_replica_counts(self, cids).await,
+        }
+    }
+
+    async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+        ReplicaCount::of_statuses(pin, info)
+    }
+
+    async fn confirmations(&self) -> Result<Option<Confirmations>> {
+        Ok(None)
     }
 
     async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -116,10 +239,6 @@ impl ClusterApi for RestClient {
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         Ok(RestClient::collect_garbage(self, local).await?.into())
-    }
-
-    async fn collect_garbage(&self, local: bool) -> Result<GcReport> {
-        Ok(RestClient::collect_garbage(self, local).await?)
     }
 
     async fn repo_stat(&self) -> Result<IpfsRepoStat> {
@@ -146,228 +265,35 @@ impl ClusterApi for RestClient {
         Ok(RestClient::metric_names(self).await?.unwrap_or_default())
     }
 
-    async fn check_ready(&self) -> Result<()> {
-        Ok(RestClient::check_ready(self).await?)
+    /// The peer admits each request of this client itself.
+    fn admission(&self) -> Option<Arc<Admission>> {
+        None
     }
 
-    async fn assume_synced(&self) -> Result<()> {
-        Ok(RestClient::assume_synced(self).await?)
+    async fn admit_pins(&self, cids: &[Cid]) -> usize {
+        cids.len().max(1)
     }
 
-    async fn raft_health(&self) -> Result<RaftHealth> {
-        Ok(RestClient::raft_health(self).await?)
+    async fn check_privacy(&self) -> Result<Option<PeerId>> {
+        no_route("checking the privacy of the peer's daemon")
     }
 
-    async fn why(&self, cid: Cid) -> Result<Why> {
-        match RestClient::why(self, cid).await {
-            // Go peers lack the `why` route, so the explanation is then assembled from other API
-            // calls.
-            Err(error) if matches!(error.code, 404 | 405) => api::composed_why(self, cid).await,
-            result => Ok(result?),
-        }
+    fn daemon_peers(&self) -> Vec<PeerId> {
+        Vec::new()
     }
 
-    async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
-        match RestClient::fetching(self, cid).await {
-            // Go peers lack the route for download progress, so 404 and 405 give an empty list.
-            Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
-            result => Ok(result?),
-        }
+    async fn query_daemon(&self, _: PeerId, _: &str) -> Result<DaemonResponse> {
+        no_route("querying the daemons of peers")
     }
 
-    async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
-        match RestClient::missing_peers(self).await {
-            // Go peers lack the route that lists offline members, so 404 and 405 give an empty
-            // list.
-            Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
-            result => Ok(result?),
-        }
-    }
+    // Only the proxy beside a daemon makes these reports, and no route takes them.
+    fn on_read(&self) {}
 
-    async fn summary(&self) -> Result<Summary> {
-        Ok(RestClient::summary(self).await?)
-    }
+    async fn on_mfs_write(&self, _: MfsWrite) {}
 
-    async fn health_summary(&self) -> Result<HealthSummary> {
-        Ok(RestClient::health_summary(self).await?)
-    }
+    async fn on_mfs_flush(&self) {}
 
-    async fn diagnose(&self) -> Result<cluster_types::HealthReport> {
-        Ok(self.health_headlines().await?)
-    }
-
-    fn activity(&self, peer: String) -> Items<Activity> {
-        items(RestClient::activity(self, &peer))
-    }
-
-    fn orphans(&self, local: bool) -> Items<Orphan> {
-        items(RestClient::orphans(self, local))
-    }
-
-    fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
-        items(RestClient::remove_orphans(self, cid, local))
-    }
-
-    async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
-        Ok(RestClient::edit(self, cid, &edit).await?)
-    }
-
-    fn removed_pins(&self, since: Option<Duration>) -> Items<RemovedPin> {
-        items(RestClient::removed_pins(self, since))
-    }
-
-    async fn restore_pin(&self, cid: Cid) -> Result<RestoredPin> {
-        Ok(RestClient::restore_pin(self, cid, false).await?)
-    }
-
-    fn restore_pins(&self, since: Duration) -> Items<RestoredPin> {
-        items(RestClient::restore_pins(self, since, false))
-    }
-
-    async fn forget_pin(&self, cid: Cid) -> Result<()> {
-        Ok(RestClient::forget_pin(self, cid).await?)
-    }
-
-    fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
-        items(RestClient::differing(self, peer))
-    }
-
-    fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
-        items(RestClient::audit(self, include_healthy))
-    }
-
-    async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
-        Ok(RestClient::drain(self, peer, to).await?)
-    }
-
-    async fn admit_peer(&self, peer: &str) -> Result<()> {
-        Ok(RestClient::admit_peer(self, peer).await?)
-    }
-
-    async fn undrain(&self, peer: &str) -> Result<()> {
-        Ok(RestClient::undrain(self, peer).await?)
-    }
-
-    async fn drains(&self) -> Result<Vec<Drain>> {
-        Ok(RestClient::drains(self).await?)
-    }
-
-    async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        Ok(RestClient::move_pin(self, cid, to, from).await?)
-    }
-
-    async fn moves(&self) -> Result<Vec<MoveProgress>> {
-        Ok(RestClient::moves(self).await?)
-    }
-
-    async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
-        Ok(RestClient::cancel_moves(self, cid).await?)
-    }
-
-    async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
-        Ok(RestClient::set_maintenance(self, peer, is_on).await?)
-    }
-
-    async fn restore_mfs(&self, peer: &str) -> Result<Pin> {
-        Ok(RestClient::restore_mfs(self, peer).await?)
-    }
-
-    fn names(&self) -> Result<std::sync::Arc<dyn cluster_api::NameApi>> {
-        Ok(std::sync::Arc::new(self.clone()))
-    }
-
-    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
-        Ok(RestClient::create_token(self, &request).await?)
-    }
-
-    async fn tokens(&self) -> Result<Vec<Token>> {
-        Ok(RestClient::tokens(self).await?)
-    }
-
-    async fn listed_tokens(&self) -> Result<Vec<ListedToken>> {
-        Ok(RestClient::listed_tokens(self).await?)
-    }
-
-    async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
-        Ok(RestClient::revoke_token(self, name_or_id).await?)
-    }
-
-    async fn maintenance(&self) -> Result<Vec<Maintenance>> {
-        Ok(RestClient::maintenance(self).await?)
-    }
-
-    async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
-        Ok(RestClient::content_stat(self, path).await?)
-    }
-
-    async fn content_list(&self, path: &ContentPath) -> Result<Items<ContentEntry>> {
-        Ok(items(RestClient::content_list(self, path).await?))
-    }
-
-    async fn content_read(
-        &self,
-        path: &ContentPath,
-        format: ContentFormat,
-    ) -> Result<Items<bytes::Bytes>> {
-        Ok(items(RestClient::content_read(self, path, format).await?))
-    }
-
-    async fn content_tree(&self, path: &ContentPath, from: &[u32]) -> Result<Items<bytes::Bytes>> {
-        Ok(items(RestClient::content_tree(self, path, from).await?))
-    }
-
-    fn backup(&self) -> Items<cluster_types::backup::Line> {
-        items(RestClient::backup(self))
-    }
-
-    fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
-        items(RestClient::safe_to_stop(self, &peer))
-    }
-
-    fn last_replicas(&self, peer: String) -> Items<PinAtRisk> {
-        items(RestClient::last_replicas(self, &peer))
-    }
-
-    fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
-        items(RestClient::rebalance(self, is_dry_run, max_bytes))
-    }
-
-    async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
-        let mut events = RestClient::events(self, after, &EventFilter::default());
-        let mut first = events.next().await;
-        let is_gone = matches!(&first, Some(Err(error)) if error.code == 410);
-        if is_gone {
-            events = RestClient::events(self, None, &EventFilter::default());
-            first = events.next().await;
-        }
-
-        // The first event only carries the ID after which the stream starts.
-        let first = first.ok_or_else(|| Error::internal("the peer has sent no events"))??;
-
-        let batches = events.filter_map(|event| {
-            let batch = event.map(|event| Arc::new(EventBatch::new(vec![event])));
-            future::ready(batch.ok())
-        });
-        Ok(EventFeed {
-            after: first.id,
-            is_gone,
-            batches: batches.boxed(),
-        })
-    }
-
-    async fn about(&self) -> Result<About> {
-        match RestClient::about(self).await {
-            // Go peers lack the `/about` route, so 404 and 405 give the default values.
-            Err(error) if matches!(error.code, 404 | 405) => Ok(About::default()),
-            result => Ok(result?),
-        }
-    }
-
-    fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        let mut query = params.to_query();
-        query.set("stream-channels", "true");
-        items(RestClient::add(self, &query, upload))
-    }
+    async fn on_mfs_link(&self, _: Cid) {}
 }
 
 /// Formats a status filter as a comma-separated list. Group names such as `error` are avoided,

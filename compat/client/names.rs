@@ -1,13 +1,9 @@
 //! The [`RestClient`] methods for published names.
 
-use async_trait::async_trait;
-use cluster_api::{self as api, FolderUpload, NameApi, Publication, Upload};
+use cluster_api::Upload;
 use cluster_types::go::query::{Query, escape};
 use cluster_types::go::time::Duration;
-use cluster_types::{
-    ChangedFolder, CreatedToken, FolderMoment, FolderRequest, ImportOptions, NameVersion,
-    PathVersion, PublishedName, check_published_name,
-};
+use cluster_types::{Cid, CreatedToken, NameVersion, PublishedName, check_published_name};
 use http::Method;
 
 use super::request::{Payload, no_document};
@@ -22,6 +18,27 @@ impl RestClient {
     /// Returns a published name with its versions (`GET /names/{name}`).
     pub async fn published_name(&self, name: &str) -> Result<PublishedName> {
         self.document(Method::GET, &path(name)?).await
+    }
+
+    /// Returns the CID to which a name points, or `None` if the text is not a published name. For a
+    /// folder, that is the version with the latest changes.
+    pub async fn current_version(&self, name: &str) -> Result<Option<Cid>> {
+        if check_published_name(name).is_err() {
+            return Ok(None);
+        }
+
+        let published = match self.published_name(name).await {
+            // A Go peer, which knows no names, responds with 404 too.
+            Err(error) if error.code == 404 => return Ok(None),
+            published => published?,
+        };
+        let Some(version) = published.latest.or(published.current) else {
+            let message = format!(
+                "no version of {name} has its replicas yet; `names ls {name}` lists the versions"
+            );
+            return Err(Error::refusal(500, message));
+        };
+        Ok(Some(version.cid))
     }
 
     /// Returns the host names under which the peer serves a published name (`GET /names/{name}`).
@@ -115,108 +132,10 @@ impl RestClient {
     }
 }
 
-#[async_trait]
-impl NameApi for RestClient {
-    async fn list(&self) -> api::Result<Vec<PublishedName>> {
-        Ok(self.published_names().await?)
-    }
-
-    async fn get(&self, name: &str) -> api::Result<PublishedName> {
-        Ok(self.published_name(name).await?)
-    }
-
-    async fn publish(
-        &self,
-        name: &str,
-        keep: Option<u32>,
-        content: Publication,
-    ) -> api::Result<NameVersion> {
-        let (mut query, upload) = match content {
-            Publication::Cid(pin) => {
-                let mut query = pin.options.to_query();
-                query.set("cid", pin.cid.to_string());
-                (query, None)
-            }
-            Publication::Upload(_, options, _) if options != ImportOptions::default() => {
-                return Err(api::Error::bad_request(
-                    "this client supports only the default import options",
-                ));
-            }
-            Publication::Upload(params, _, upload) => (params.to_query(), Some(upload)),
-            _ => {
-                return Err(api::Error::bad_request(
-                    "this client cannot publish that kind of content",
-                ));
-            }
-        };
-
-        if let Some(keep) = keep {
-            query.set("keep", keep.to_string());
-        }
-        Ok(self.publish_version(name, &query, upload).await?)
-    }
-
-    async fn rollback(&self, name: &str, version: Option<&str>) -> api::Result<NameVersion> {
-        Ok(self.rollback_name(name, version).await?)
-    }
-
-    async fn remove(&self, name: &str, version: Option<&str>) -> api::Result<Vec<NameVersion>> {
-        Ok(self.remove_name(name, version).await?)
-    }
-
-    async fn change_folder(
-        &self,
-        name: &str,
-        request: FolderRequest,
-        upload: Option<FolderUpload>,
-    ) -> api::Result<ChangedFolder> {
-        let upload = match upload {
-            Some(upload) if upload.options != ImportOptions::default() => {
-                return Err(api::Error::bad_request(
-                    "this client supports only the default import options",
-                ));
-            }
-            Some(upload) => Some((upload.params.to_query(), upload.files)),
-            None => None,
-        };
-        Ok(self.send_changes(name, &request, upload).await?)
-    }
-
-    async fn path_versions(
-        &self,
-        name: &str,
-        path: &str,
-        moment: Option<FolderMoment>,
-    ) -> api::Result<Vec<PathVersion>> {
-        Ok(self.folder_history(name, path, moment).await?)
-    }
-
-    async fn purge_path(
-        &self,
-        name: &str,
-        path: &str,
-        is_recursive: bool,
-    ) -> api::Result<ChangedFolder> {
-        Ok(self.purge_from_history(name, path, is_recursive).await?)
-    }
-
-    async fn create_publish_token(
-        &self,
-        token_name: &str,
-        names: &[String],
-        expire_in: Option<Duration>,
-        _creator: &str,
-    ) -> api::Result<CreatedToken> {
-        Ok(self
-            .create_token_for_names(token_name, names, expire_in)
-            .await?)
-    }
-}
-
 /// Returns the URL path of a name. An invalid name could address another route, so it is never
 /// sent.
 pub(super) fn path(name: &str) -> Result<String> {
-    check_published_name(name).map_err(|message| Error { code: 400, message })?;
+    check_published_name(name).map_err(|cause| Error::refusal(400, cause))?;
     Ok(format!("/names/{name}"))
 }
 

@@ -1,11 +1,11 @@
 //! Parsing of IPFS paths, compatible with boxo's `path.NewPath`.
 
-use cluster_types::go::path::parse_below_ipfs;
+use cluster_types::go::path::{InvalidPath, parse_below_ipfs};
 use cluster_types::parse_cid;
 
 /// Converts a CID or an IPFS path to the path form that the API expects. As in Go, the error
 /// message always quotes the argument with `/ipfs/` prepended.
-pub fn parse_path(argument: &str) -> Result<String, String> {
+pub fn parse_path(argument: &str) -> Result<String, InvalidPath> {
     parse_below_ipfs(argument, false, parse_cid)
 }
 
@@ -51,7 +51,7 @@ mod tests {
                 r#"invalid path "/ipfs//ipfs/x": invalid cid: selected encoding not supported"#,
             ),
         ] {
-            assert_eq!(parse_path(argument).unwrap_err(), error);
+            assert_eq!(parse_path(argument).unwrap_err().to_string(), error);
         }
     }
 }

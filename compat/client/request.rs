@@ -5,12 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use cluster_api::{self as api, PREFERS_REASONS, Upload};
+use cluster_api::{self as api, Code, PREFERS_REASONS, Upload};
 use cluster_http::client::{Link, Reply};
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
-use cluster_types::headers::{ONE_MACHINE, PREFERS_OMISSIONS, UPLOAD_SIZE};
+use cluster_types::headers::{
+    FAILURE, ONE_MACHINE, PREFERS_ERROR_CODES, PREFERS_OMISSIONS, UPLOAD_SIZE,
+};
 use cluster_types::{Omissions, Page};
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{
@@ -27,7 +29,7 @@ use tracing::debug;
 
 use super::transport::Endpoint;
 use super::upload::{UploadError, boundary, frames};
-use super::{Error, Items, RestClient, Result};
+use super::{Error, ErrorKind, Items, RestClient, Result};
 
 /// Maximum size of one JSON document in a response. The status of a CID on thousands of peers is
 /// far smaller.
@@ -71,6 +73,8 @@ impl Payload {
 /// A response whose headers have arrived and whose body is still unread.
 struct OpenResponse {
     status: StatusCode,
+    /// The meaning of a refusal, if the peer has named one that this client knows.
+    code: Option<Code>,
     /// Cursor of the next page, if the response is one page of a list.
     next: Option<String>,
     /// Whether the peer says that it has applied the query.
@@ -98,10 +102,7 @@ impl ErrorContext {
     /// error is reported instead of `cause`, because it is the root cause.
     fn failed(&self, cause: &str) -> Error {
         let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
-        Error {
-            code: 0,
-            message: format!("{}: {cause}", self.name),
-        }
+        Error::unanswered(format_args!("{}: {cause}", self.name))
     }
 }
 
@@ -220,11 +221,8 @@ impl RestClient {
         let response = self.open(method, target, payload).await?;
         let status = response.status;
         if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
-            let message = "expected streaming response with code 200/204".into();
-            return Err(Error {
-                code: status.as_u16(),
-                message,
-            });
+            let message = "expected streaming response with code 200/204";
+            return Err(Error::bad_response(status, message));
         }
 
         Ok(Documents {
@@ -247,10 +245,8 @@ impl RestClient {
         let response = self.open(Method::GET, target, payload).await?;
         let status = response.status;
         if status != expected {
-            return Err(Error {
-                code: status.as_u16(),
-                message: format!("expected the status {expected}, but got {status}"),
-            });
+            let message = format!("expected the status {expected}, but got {status}");
+            return Err(Error::bad_response(status, message));
         }
 
         let pieces = stream::try_unfold(response, |mut response| async move {
@@ -268,9 +264,15 @@ impl RestClient {
             return Ok(response);
         }
 
+        let code = response.code;
         let body = response.collect().await?;
         debug!(target: LOG, "Response body: {}", String::from_utf8_lossy(&body));
-        Err(explain_missing_route(refusal(status, &body), target))
+
+        let mut error = refusal(status, &body);
+        if let Some(code) = code {
+            error.kind = ErrorKind::Refusal(code);
+        }
+        Err(explain_missing_route(error, target))
     }
 
     /// Sends a request, and repeats it while the response asks for that. A request that got 429 has
@@ -345,10 +347,7 @@ impl RestClient {
         deadline: Option<Instant>,
     ) -> Result<OpenResponse> {
         let mut payload = Some(payload);
-        let mut last_error = Error {
-            code: 0,
-            message: "no API endpoint is configured".into(),
-        };
+        let mut last_error = Error::unanswered("no API endpoint is configured");
 
         for endpoint in &self.endpoints {
             let context = ErrorContext {
@@ -359,8 +358,9 @@ impl RestClient {
 
             let stream = match with_deadline(deadline, endpoint.connect()).await {
                 Ok(Ok(stream)) => stream,
-                Ok(Err(cause)) => {
+                Ok(Err((failure, cause))) => {
                     last_error = context.failed(&cause);
+                    last_error.kind = ErrorKind::Transport(failure);
                     debug!(target: LOG, "{last_error}");
                     continue;
                 }
@@ -406,7 +406,8 @@ impl RestClient {
             .header(HOST, endpoint.authority())
             .header(USER_AGENT, AGENT)
             .header("Prefer", STREAM_END)
-            .header("Prefer", PREFERS_OMISSIONS);
+            .header("Prefer", PREFERS_OMISSIONS)
+            .header("Prefer", PREFERS_ERROR_CODES);
         if self.is_console {
             request = request.header(CONSOLE_HEADER, "1");
         }
@@ -474,20 +475,15 @@ async fn with_deadline<T>(
 /// Reads the body of a 4xx or 5xx response.
 fn refusal(status: StatusCode, body: &[u8]) -> Error {
     match serde_json::from_slice::<ErrorBody>(body) {
-        Ok(error) => Error {
-            code: error.code,
-            message: error.message,
-        },
-        Err(_) => Error {
-            code: status.as_u16(),
-            message: String::from_utf8_lossy(body).into_owned(),
-        },
+        Ok(error) => Error::refusal(error.code, error.message),
+        Err(_) => Error::refusal(status.as_u16(), String::from_utf8_lossy(body)),
     }
 }
 
 /// Replaces the router's response to a route that Go peers lack. A peer that has the route may also
 /// respond with 404, and its message is kept. So is every message for Go's own routes.
 fn explain_missing_route(error: Error, target: &str) -> Error {
+    // These are the words of Go's handler for unknown routes, and of Go's `net/http`.
     let is_from_router = matches!(
         (error.code, error.message.trim()),
         (404, "not found" | "404 page not found") | (405, _)
@@ -512,33 +508,19 @@ fn explain_missing_route(error: Error, target: &str) -> Error {
         _ => return error,
     };
 
-    Error {
-        code: 404,
-        message: format!("this peer {lack}; {MISSING_ROUTE_ADVICE}"),
-    }
-}
-
-impl Error {
-    /// Returns whether the peer lacks the route for content, file names, published names, removed
-    /// pins, quotas or tokens, as a Go peer does.
-    pub fn is_missing_route(&self) -> bool {
-        self.code == 404 && self.message.ends_with(MISSING_ROUTE_ADVICE)
-    }
+    let message = format!("this peer {lack}; {MISSING_ROUTE_ADVICE}");
+    Error::new(404, message, ErrorKind::MissingRoute)
 }
 
 fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T> {
-    serde_json::from_slice(document).map_err(|error| Error {
-        code: status.as_u16(),
-        message: format!("the response cannot be decoded: {error}"),
+    serde_json::from_slice(document).map_err(|error| {
+        Error::bad_response(status, format!("the response cannot be decoded: {error}"))
     })
 }
 
 /// Returns the error for a successful response that lacks the expected document.
 pub(super) fn no_document() -> Error {
-    Error {
-        code: 204,
-        message: "the response has no JSON document".into(),
-    }
+    Error::bad_response(StatusCode::NO_CONTENT, "the response has no JSON document")
 }
 
 impl OpenResponse {
@@ -551,6 +533,7 @@ impl OpenResponse {
         let (head, body) = response.into_parts();
         let headers = &head.headers;
 
+        let code = headers.get(FAILURE).and_then(|code| code.to_str().ok());
         let next = headers
             .get(X_NEXT_CURSOR)
             .and_then(|next| next.to_str().ok());
@@ -563,6 +546,7 @@ impl OpenResponse {
 
         Self {
             status: head.status,
+            code: code.and_then(|code| code.parse().ok()),
             next: next.map(str::to_owned),
             is_filtered: headers.contains_key(X_FILTERED),
             has_end_line,
@@ -583,15 +567,9 @@ impl OpenResponse {
             Ok(Some(Ok(frame))) => Ok(Some(frame)),
             Ok(Some(Err(error))) => match self.context.failure.get() {
                 Some(_) => Err(self.context.failed("")),
-                None => Err(Error {
-                    code: self.status.as_u16(),
-                    message: error.to_string(),
-                }),
+                None => Err(Error::bad_response(self.status, error)),
             },
-            Err(_) => Err(Error {
-                code: self.status.as_u16(),
-                message: timeout_message.into(),
-            }),
+            Err(_) => Err(Error::bad_response(self.status, timeout_message)),
         }
     }
 
@@ -622,10 +600,8 @@ fn retry_after(head: &http::response::Parts) -> Option<Duration> {
 }
 
 fn too_long(status: StatusCode) -> Error {
-    Error {
-        code: status.as_u16(),
-        message: format!("a document in the response has more than {MAX_DOCUMENT_BYTES} bytes"),
-    }
+    let message = format!("a document in the response has more than {MAX_DOCUMENT_BYTES} bytes");
+    Error::bad_response(status, message)
 }
 
 /// Decoder for a newline-delimited JSON response body.
@@ -731,14 +707,15 @@ impl Documents {
             return Err(self.response.context.failed(""));
         }
 
-        let message = match &self.end {
-            Some(end) if !end.errors.is_empty() => end.errors.join("; "),
-            None if self.response.has_end_line => {
-                "the response is incomplete; try again".to_owned()
-            }
-            _ => return Ok(()),
-        };
-        Err(Error { code: 500, message })
+        // The status was sent before the failure, so these errors get 500.
+        match &self.end {
+            Some(end) if !end.errors.is_empty() => Err(Error::refusal(500, end.errors.join("; "))),
+            None if self.response.has_end_line => Err(Error::bad_response(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the response is incomplete; try again",
+            )),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -748,13 +725,8 @@ mod tests {
 
     #[test]
     fn only_the_routers_response_to_an_extension_is_explained() {
-        let error = |code: u16, message: &str| Error {
-            code,
-            message: message.to_owned(),
-        };
-
         for (code, message) in [(404, "not found"), (404, "404 page not found\n"), (405, "")] {
-            let refusal = error(code, message);
+            let refusal = Error::refusal(code, message);
             let explained = explain_missing_route(refusal.clone(), "/removed?files=true");
             assert!(explained.is_missing_route(), "{refusal:?}");
             assert!(explained.message.contains("removed pins"), "{explained}");
@@ -763,8 +735,8 @@ mod tests {
         }
 
         for refusal in [
-            error(404, "no removed pin has this CID"),
-            error(500, "not found"),
+            Error::refusal(404, "no removed pin has this CID"),
+            Error::refusal(500, "not found"),
         ] {
             assert!(!refusal.is_missing_route());
             assert_eq!(explain_missing_route(refusal.clone(), "/removed"), refusal);

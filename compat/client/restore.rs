@@ -18,7 +18,7 @@ impl RestClient {
         self.document(Method::GET, "/archive").await
     }
 
-    /// See [`ArchiveApi::record_run`](api::ArchiveApi::record_run) (`PUT /archive/runs/{run}`).
+    /// Records a run of an archive, and whether it was good (`PUT /archive/runs/{run}`).
     pub async fn record_archive_run(&self, id: &str, is_good: bool) -> Result<()> {
         let target = format!("/archive/runs/{}?good={is_good}", path_escape(id));
         self.optional::<serde::de::IgnoredAny>(Method::PUT, &target, Payload::None)

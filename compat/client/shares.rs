@@ -1,4 +1,4 @@
-//! The [`RestClient`] method that creates a link.
+//! The [`RestClient`] method that creates a share.
 
 use cluster_types::go::query::Query;
 use cluster_types::{CreatedShare, ShareRequest};
@@ -7,7 +7,7 @@ use http::Method;
 use super::{RestClient, Result};
 
 impl RestClient {
-    /// Creates a link to a file or directory (`POST /tokens`). Unless the request has a
+    /// Shares a file or directory (`POST /tokens`). Unless the request has a
     /// `reached_at`, the URL of this client's only host is sent.
     pub async fn create_share(&self, request: &ShareRequest) -> Result<CreatedShare> {
         let reached_at = match &self.endpoints[..] {

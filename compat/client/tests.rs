@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api::testing::cluster::FakeCluster;
-use cluster_api::{self as api, Entry, EntryKind, Upload};
+use cluster_api::{self as api, Code, Entry, EntryKind, Upload};
 use cluster_types::{AddParams, Cid, TrackerStatus, parse_multiaddr};
 use futures::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -84,13 +84,7 @@ async fn error_responses_keep_code_and_message() {
     )
     .await;
     let error = client(&[address]).await.id().await.unwrap_err();
-    assert_eq!(
-        error,
-        Error {
-            code: 401,
-            message: "denied".into()
-        }
-    );
+    assert_eq!(error, Error::refusal(401, "denied"));
     let (address, _served) = serve(
         "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 5\r\n\r\nsorry",
         "\r\n\r\n",
@@ -103,13 +97,32 @@ async fn error_responses_keep_code_and_message() {
         .await
         .unwrap()
         .unwrap_err();
-    assert_eq!(
-        error,
-        Error {
-            code: 502,
-            message: "sorry".into()
-        }
-    );
+    assert_eq!(error, Error::refusal(502, "sorry"));
+}
+
+#[tokio::test]
+async fn code_of_a_refusal_comes_from_the_header_or_else_from_the_message() {
+    for (reply, code) in [
+        (
+            "HTTP/1.1 404 No\r\nX-Cluster-Failure: pin_not_found\r\n\r\nreworded",
+            Code::PinNotFound,
+        ),
+        (
+            "HTTP/1.1 404 No\r\n\r\npin is not part of the pinset",
+            Code::PinNotFound,
+        ),
+        (
+            "HTTP/1.1 404 No\r\nX-Cluster-Failure: of_a_later_release\r\n\r\nreworded",
+            Code::NotFound,
+        ),
+    ] {
+        let (address, served) = serve(reply, "\r\n\r\n").await;
+
+        let error = client(&[address]).await.id().await.unwrap_err();
+
+        assert!(error.is(code), "{error:?}");
+        assert!(served.await.unwrap().contains("Prefer: error-codes\r\n"));
+    }
 }
 
 #[tokio::test]
@@ -129,10 +142,7 @@ async fn stream_yields_items_then_trailer_error() {
     assert_eq!(names, ["a", "b"]);
     assert_eq!(
         items.last().unwrap().as_ref().unwrap_err(),
-        &Error {
-            code: 500,
-            message: "too late".into()
-        }
+        &Error::refusal(500, "too late")
     );
 }
 
@@ -165,13 +175,7 @@ async fn fails_over_only_without_response() {
     let error = client(&[closed]).await.version().await.unwrap_err();
     let expected =
         format!("Get \"http://{closed}/version\": dial tcp {closed}: connect: connection refused");
-    assert_eq!(
-        error,
-        Error {
-            code: 0,
-            message: expected
-        }
-    );
+    assert_eq!((error.code, error.message), (0, expected));
 }
 
 #[tokio::test]
@@ -335,13 +339,7 @@ async fn upload_error_is_reported_as_cause() {
         .unwrap_err();
     let expected =
         format!("Post \"http://{address}/add?\": got non-2XX status code 404: http://x/");
-    assert_eq!(
-        error,
-        Error {
-            code: 0,
-            message: expected
-        }
-    );
+    assert_eq!(error, Error::unanswered(expected));
 }
 
 #[tokio::test]
@@ -384,7 +382,7 @@ async fn why_falls_back_to_other_calls_if_route_is_missing() {
     cluster.insert_pin(cluster_types::Pin::new(cid));
     // Simulate a Go peer, which lacks the `why` route and responds with a plain 404.
     cluster.fail("why", api::Error::absent("404 page not found"));
-    let why = api::ClusterApi::why(&client, cid).await.unwrap();
+    let why = client.explain(cid).await.unwrap();
     assert!(why.pin.is_some() && why.choice.is_none());
     assert_eq!(
         (why.peers.len(), why.peers[0].status),

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use http::HeaderValue;
 use multiaddr::{Multiaddr, Protocol};
 
-use super::{ApiUrl, basic_authorization};
+use super::{ApiUrl, SetupError, TransportFailure, basic_authorization};
 
 /// Opens a stream to an address that contains a peer ID, for HTTP over libp2p.
 #[derive(Clone)]
@@ -101,7 +101,7 @@ impl Endpoint {
 
     /// Returns the endpoint of a URL. Its name is resolved for each connection, and is sent in the
     /// `Host` header because a reverse proxy chooses the site by it.
-    pub(super) fn of_url(url: &ApiUrl, tls: Option<tls::Client>) -> Result<Self, String> {
+    pub(super) fn of_url(url: &ApiUrl, tls: Option<tls::Client>) -> Result<Self, SetupError> {
         let (scheme, default_port) = if tls.is_some() {
             ("https", 443)
         } else {
@@ -135,7 +135,7 @@ impl Endpoint {
     pub(super) async fn resolve(
         address: &Multiaddr,
         transports: &Transports,
-    ) -> Result<Vec<Self>, String> {
+    ) -> Result<Vec<Self>, SetupError> {
         let is_name = matches!(address.iter().next(), Some(Protocol::Dnsaddr(_)))
             && multiaddr_peer(address).is_none();
         let dialer = transports.dialer.as_ref().filter(|_| is_name);
@@ -144,7 +144,7 @@ impl Endpoint {
         };
 
         let mut endpoints = Vec::new();
-        let mut failure = format!("resolving {address} returned 0 results");
+        let mut failure = SetupError::NoRecords(address.clone());
         for listed in resolve(address.clone()).await {
             match Self::of_address(&listed, transports).await {
                 Ok(endpoint) => endpoints.push(endpoint),
@@ -158,7 +158,7 @@ impl Endpoint {
         Ok(endpoints)
     }
 
-    async fn of_address(address: &Multiaddr, transports: &Transports) -> Result<Self, String> {
+    async fn of_address(address: &Multiaddr, transports: &Transports) -> Result<Self, SetupError> {
         if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &transports.dialer) {
             let target = Target::Given(address.clone(), dialer.clone());
             return Ok(Self::new("libp2p", peer.to_base58(), target));
@@ -180,8 +180,7 @@ impl Endpoint {
                 .collect(),
             Some(_) => address.clone(),
         };
-        let socket = endpoint(&with_port)
-            .map_err(|_| format!("{address} is not a valid address for HTTP"))?;
+        let socket = endpoint(&with_port).map_err(|_| SetupError::NotHttp(address.clone()))?;
 
         let as_written = |authority: String| {
             if has_port {
@@ -196,7 +195,7 @@ impl Endpoint {
             }
             (dial::Endpoint::Name(name, port, wants_v6), None) => {
                 let found = dial::addresses(&name, port, wants_v6).await;
-                let found = found.map_err(|failure| failure.reason())?;
+                let found = found.map_err(SetupError::Lookup)?;
                 // The URL in messages always shows the first resolved IP address, even if the
                 // client connects to another one.
                 (scheme, as_written(found[0].to_string()), Target::Ips(found))
@@ -242,18 +241,19 @@ impl Endpoint {
         )
     }
 
-    /// Opens a connection. Error messages match Go's.
-    pub(super) async fn connect(&self) -> Result<Stream, String> {
+    /// Opens a connection. A failure comes with its message, which matches Go's.
+    pub(super) async fn connect(&self) -> Result<Stream, (TransportFailure, String)> {
         let connected = match &self.target {
             Target::Socket(endpoint) => dial::connect(endpoint).await,
             Target::Ips(addresses) => dial::any(addresses).await.map(Stream::Tcp),
             Target::Given(address, Dialer { dial, .. }) => {
                 return dial(address.clone())
                     .await
-                    .map(|stream| Stream::Given(Given(stream)));
+                    .map(|stream| Stream::Given(Given(stream)))
+                    .map_err(|cause| (TransportFailure::Libp2pDial, cause));
             }
         };
-        connected.map_err(|failure| failure.to_string())
+        connected.map_err(|error| (TransportFailure::from(&error), error.to_string()))
     }
 }
 
@@ -326,7 +326,7 @@ mod tests {
 
             let name = parse_multiaddr("/dnsaddr/cluster.test").unwrap();
             let found = Endpoint::resolve(&name, &transports).await?;
-            Ok::<_, String>(Vec::from_iter(found.iter().map(|found| found.url(""))))
+            Ok::<_, SetupError>(Vec::from_iter(found.iter().map(|found| found.url(""))))
         };
 
         let records = vec![
@@ -338,7 +338,7 @@ mod tests {
             [&format!("libp2p://{PEER}"), "http://10.0.0.2:9094"]
         );
         assert_eq!(
-            resolve(Vec::new()).await.unwrap_err(),
+            resolve(Vec::new()).await.unwrap_err().to_string(),
             "resolving /dnsaddr/cluster.test returned 0 results"
         );
     }
@@ -355,7 +355,7 @@ mod tests {
             .await
             .unwrap()
             .remove(0);
-        let text = endpoint.connect().await.unwrap_err();
+        let (_, text) = endpoint.connect().await.unwrap_err();
         assert_eq!(
             text,
             format!("dial tcp 127.0.0.1:{port}: connect: connection refused")

@@ -19,17 +19,27 @@ pub struct ApiUrl {
     pub(super) credentials: Option<(String, String)>,
 }
 
+/// Why a text is not an [`ApiUrl`]. `url` is that text without its credentials.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+#[non_exhaustive]
+pub enum UrlError {
+    #[error("{} has {flaw}; write host:port or http[s]://host[:port][/prefix]", quote(.url))]
+    Malformed { url: String, flaw: &'static str },
+    #[error("{} is invalid; percent-encode the password, for example / as %2F", quote(.url))]
+    SlashInPassword { url: String },
+}
+
 impl ApiUrl {
-    /// Parses a URL. Without a scheme, the port is required. Errors quote the URL without its
-    /// credentials.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let failed = |cause: &str| error_message(text, cause);
+    /// Parses a URL. Without a scheme, the port is required.
+    pub fn parse(text: &str) -> Result<Self, UrlError> {
+        let failed = |flaw| UrlError::new(text, flaw);
 
         let (https, rest) = match text.split_once("://") {
             None => (None, text),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some(false), rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Some(true), rest),
-            Some(_) => return Err(failed("has an unknown scheme")),
+            Some(_) => return Err(failed("an unknown scheme")),
         };
 
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -38,15 +48,15 @@ impl ApiUrl {
             .parse::<Authority>()
             .ok()
             .filter(|authority| !authority.host().is_empty());
-        let authority = authority.ok_or_else(|| failed("has no valid host"))?;
+        let authority = authority.ok_or_else(|| failed("no valid host"))?;
         let needs_port = https.is_none() || authority.as_str() != authority.host();
         if needs_port && authority.port_u16().is_none() {
-            return Err(failed("has no valid port"));
+            return Err(failed("no valid port"));
         }
 
         let prefix = path.trim_end_matches('/');
         if prefix.contains(['?', '#']) || format!("{prefix}/").parse::<PathAndQuery>().is_err() {
-            return Err(failed("has an invalid path prefix"));
+            return Err(failed("an invalid path prefix"));
         }
 
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
@@ -77,18 +87,17 @@ impl fmt::Debug for ApiUrl {
     }
 }
 
-/// Builds the error for an invalid URL. A slash in the password is reported instead of `cause`.
-fn error_message(url: &str, cause: &str) -> String {
-    let shown = quote(&without_credentials(url));
+impl UrlError {
+    fn new(text: &str, flaw: &'static str) -> Self {
+        let url = without_credentials(text);
 
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    if let Some((user_info, _)) = rest.rsplit_once('@')
-        && user_info.contains('/')
-    {
-        return format!("{shown} is invalid; percent-encode the password, for example / as %2F");
+        // A slash in the password ends the authority early, so `flaw` would blame the wrong part.
+        let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+        match rest.rsplit_once('@') {
+            Some((user_info, _)) if user_info.contains('/') => Self::SlashInPassword { url },
+            _ => Self::Malformed { url, flaw },
+        }
     }
-
-    format!("{shown} {cause}; write host:port or http[s]://host[:port][/prefix]")
 }
 
 /// Removes the credentials from a URL, even a malformed one, so that it can be displayed. A
@@ -155,7 +164,7 @@ mod tests {
                 "\"http://x/a?b\" has an invalid path prefix",
             ),
         ] {
-            let error = ApiUrl::parse(text).unwrap_err();
+            let error = ApiUrl::parse(text).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
     }

@@ -171,10 +171,8 @@ fn is_stored(wait: &Wait, count: &ReplicaCount) -> Result<bool, WaitError> {
     }
 
     if has_untrusted || !count.error.is_empty() {
-        return Err(WaitError::Call(Error {
-            code: 500,
-            message: format!("{} is not stored; {}", count.cid, count.reason()),
-        }));
+        let message = format!("{} is not stored; {}", count.cid, count.reason());
+        return Err(Error::refusal(500, message).into());
     }
     Err(WaitError::Failed(wait.target))
 }

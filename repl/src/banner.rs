@@ -6,7 +6,6 @@ use cluster_client::RestClient;
 use cluster_types::go::size;
 use cluster_types::text::counted;
 use cluster_types::{Headline, HealthState, HealthSummary, Id, Summary};
-
 use ctl::escape::clean;
 
 /// Maximum number of problems that the banner lists.

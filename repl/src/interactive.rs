@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use ctl::escape::clean;
 use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::banner;
-use ctl::escape::clean;
 use crate::session::Session;
 use crate::shell::editor::{CompletionState, Input, Line};
 use crate::shell::parse;

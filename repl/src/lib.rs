@@ -1,5 +1,4 @@
-//! The interactive `cluster>` shell, and the commands of `ipfs-cluster-ctl`, which the shell also
-//! runs.
+//! The interactive `cluster>` shell, which also runs the commands of [`ctl`].
 //!
 //! Each layer imports only the layers below it:
 //!
@@ -8,26 +7,19 @@
 //! session                 session state; dispatches each statement to a command
 //! shell::commands         shell commands; each takes only the state that it needs
 //! shell                   line parser, filters, output pipeline, screen, connections, completion
-//! cli::ctl                ctl commands
-//! render, answer          output items, tables and CSV
-//! cli, escape             command-line parser, help pages, escaping of untrusted text
 //! ```
 //!
-//! - The shell extends the command table of [`cli::ctl`], so no command is declared twice.
+//! - The shell extends the command table of [`ctl`], so no command is declared twice.
 //! - All requests go through `RestClient`, even to a peer in the same process (`RestClient::over`).
 //!   `format json` therefore shows exactly what the REST API sends.
 //! - Output is streamed. Code that must buffer output has a limit, and reports an error that names
 //!   the limit.
-//! - Untrusted text reaches a terminal only through `escape::clean` or ctl's `Lines`, and is
-//!   inserted into a command line only through `escape::quote`.
+//! - Untrusted text reaches a terminal only through [`ctl::escape::clean`] or ctl's `Lines`, and is
+//!   inserted into a command line only through [`ctl::escape::quote`].
 
-pub mod answer;
 mod banner;
-pub mod cli;
-mod escape;
 mod interactive;
 mod program;
-mod render;
 mod session;
 mod shell;
 
@@ -35,4 +27,5 @@ pub use self::program::{DialerOf, Env, Way, client_of, main, run, shell};
 pub use self::session::{Session, SessionArgs};
 pub use self::shell::editor::history_file;
 pub use self::shell::host::{Address, Connector};
+pub use self::shell::offers;
 pub use self::shell::screen::{Screen, contents};

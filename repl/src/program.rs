@@ -6,15 +6,15 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cluster_client::{Dialer, RestClient, without_credentials};
-use cluster_types::go::time::Time;
-use futures::FutureExt as _;
-use tokio::runtime::{Handle, Runtime};
-
-use ctl::{blame_host_variable, connect, host_list};
 use args::exit::{self, Failure};
 use args::table::Values;
 use args::{complete, empty, man, offers};
+use cluster_client::{Dialer, RestClient, without_credentials};
+use cluster_types::go::time::Time;
+use ctl::{blame_host_variable, connect, host_list};
+use futures::FutureExt as _;
+use tokio::runtime::{Handle, Runtime};
+
 use crate::interactive;
 use crate::session::{Session, SessionArgs};
 use crate::shell::commands::connect::is_same_host;

@@ -13,17 +13,17 @@ use std::ffi::OsString;
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
+use args::complete;
+use args::table::{App, Run};
 use cluster_client::RestClient;
 use cluster_types::go::time::Time;
 use cluster_types::text::one_line;
-use tokio::task::JoinSet;
-
-use args::complete;
 use ctl::folders::remove::Targets;
 use ctl::folders::search;
-use ctl::until_interrupted;
-use args::table::{App, Run};
 use ctl::render::view::{View, excerpt};
+use ctl::until_interrupted;
+use tokio::task::JoinSet;
+
 use crate::shell::catalog::{self, Action};
 use crate::shell::commands::errors::ErrorGroup;
 use crate::shell::commands::watch::{Watch, WatchArgs};

@@ -23,6 +23,8 @@ pub struct App {
     /// a missing command prints the help page with code 0, and an unknown command is reported as an
     /// unknown help topic.
     pub needs_command: bool,
+    /// The commands of ctl, if this is the service. Whoever types one is sent to that program.
+    pub other_commands: Vec<&'static str>,
 }
 
 impl App {

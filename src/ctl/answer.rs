@@ -2,11 +2,11 @@
 
 use std::cmp::Ordering;
 
+use args::exit;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, TrackerStatus};
 use indicatif::ProgressBar;
 
-use args::exit;
 use crate::escape::clean;
 
 /// A typed value in a table row.

@@ -2,6 +2,9 @@
 //!
 //! Names, usage lines and defaults match the Go implementation. The long descriptions differ.
 
+use args::complete;
+use args::declare::{accepting_empty, command, group, hidden};
+use args::table::{App, Argument, Command, Flag};
 use cluster_types::DEFAULT_SHARD_SIZE;
 use cluster_types::go::time::Duration;
 
@@ -12,9 +15,6 @@ use super::pinset::{backup, file_info, query, removed};
 use super::placement::{maintenance, moves, orphans};
 use super::shortcuts;
 use super::upload::publish;
-use args::complete;
-use args::declare::{accepting_empty, command, group, hidden};
-use args::table::{App, Argument, Command, Flag};
 
 /// The ipfs-cluster version that ctl reports.
 const VERSION: &str = "1.1.6";
@@ -241,7 +241,7 @@ Each event has an ID. Use --after to resume where an earlier run ended.
                 )],
             ),
         ],
-        needs_command: false,
+        ..App::default()
     };
 
     app.commands.extend(complete::commands());

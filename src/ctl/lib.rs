@@ -15,7 +15,7 @@
 //!   not be restored.
 //! - All arguments are parsed before the first request is sent, except for the lookup of pin and
 //!   peer names.
-//! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to
+//! - This crate does not import the shell. The shell runs them with an [`Output`] that writes to
 //!   its pipeline.
 //!
 //! | module | contents |
@@ -23,6 +23,8 @@
 //! | `app` | the table of commands and flags |
 //! | `request`, `lookup` | the inputs of a command; the names of pins and peers, and `find` |
 //! | [`output`] | text, JSON and table rows; failures and exit codes |
+//! | [`answer`], [`render`] | the items that the shell's pipeline takes; tables and CSV |
+//! | [`escape`] | the escaping of untrusted text |
 //! | `omissions` | the warnings about offline members and an unknown pinset |
 //! | `cluster` | commands for members, health and tokens |
 //! | `pinset` | commands for pins and their status |
@@ -33,19 +35,22 @@
 //! | `shortcuts` | `rm`, `du` and `gc` |
 //! | `web` | the check of responses from outside web servers |
 
+pub mod answer;
 mod app;
 mod archive;
-pub(crate) mod cluster;
+pub mod cluster;
 mod content;
-pub(crate) mod folders;
+pub mod escape;
+pub mod folders;
 mod import;
-pub(crate) mod lookup;
-pub(crate) mod omissions;
+pub mod lookup;
+pub mod omissions;
 pub mod output;
-pub(crate) mod pinset;
+pub mod pinset;
 mod placement;
+pub mod render;
 mod request;
-pub(crate) mod shortcuts;
+pub mod shortcuts;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -56,7 +61,13 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_client::{self as client, ApiUrl, Dialer, Host, Options, RestClient, TransportFailure};
+use args::arity::Surplus;
+use args::exit;
+use args::table::{Run, Values};
+use cluster_api::Code;
+use cluster_client::{
+    self as client, ApiUrl, Dialer, ErrorKind, Host, Options, RestClient, TransportFailure,
+};
 use cluster_http::tls;
 use cluster_types::api::phrases::ON_ONE_MACHINE;
 use cluster_types::{Multiaddr, multiaddr_peer, parse_multiaddr, token_id_of};
@@ -67,7 +78,7 @@ pub use self::app::app;
 pub(crate) use self::app::script_flags;
 pub(crate) use self::archive::interrupt::until_interrupted;
 pub use self::archive::run::run_archive;
-pub use self::cluster::tokens::from_env as token_from_env;
+pub use self::cluster::tokens::{TokenError, from_env as token_from_env};
 use self::cluster::{activity, events, health, mfs, peers, space, summary, tokens};
 use self::folders::remove::Targets;
 use self::folders::{change, history, remove};
@@ -79,9 +90,6 @@ use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
 use self::upload::{add, publish, put};
 use crate::escape::quote;
-use args::arity::Surplus;
-use args::exit;
-use args::table::{Run, Values};
 
 /// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -316,9 +324,8 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
 
     // A local API that has TLS is still reached with it.
     let probe = timeout(TLS_CHECK_TIMEOUT, client.version()).await;
-    let is_plain = |error: client::Error| {
-        TransportFailure::of(&error.message) == Some(TransportFailure::PlainPort)
-    };
+    let is_plain =
+        |error: client::Error| error.kind == ErrorKind::Transport(TransportFailure::PlainPort);
     if probe.is_ok_and(|response| response.is_err_and(is_plain)) {
         return connect_with(globals, dialer, true).await;
     }
@@ -405,11 +412,8 @@ pub async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) {
             return false;
         };
         // Only a peer says what is wrong with one of its tokens.
-        let is_of_peer = |error: client::Error| match error.code {
-            401 => error.message.contains("token \""),
-            403 => error.message.starts_with("forbidden: "),
-            _ => false,
-        };
+        let is_of_peer =
+            |error: client::Error| error.is(Code::TokenEnded) || error.is(Code::Forbidden);
         client.version().await.map_or_else(is_of_peer, |_| true)
     };
     if timeout(HOST_CHECK_TIMEOUT, has_peer).await != Ok(true) {

@@ -3,12 +3,12 @@
 //! A command of the Go implementation keeps its output and its exit code, so it only warns. A list
 //! of pins of our own fails if the peer does not know the pinset.
 
+use args::exit;
 use cluster_types::api::failure::PinFailure;
 use cluster_types::text::one_line;
 use cluster_types::{Omissions, PinInfoShort, PinsetState, TrackerStatus};
 
 use super::output::{Failure, Output};
-use args::exit;
 
 /// The exit code of an incomplete list, which is that of an error response.
 const INCOMPLETE: u8 = 2;

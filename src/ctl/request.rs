@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
+use args::table::Values;
 use cluster_client::{Items, RestClient};
 use cluster_types::{Cid, Page, parse_cid};
 use futures::{StreamExt as _, stream};
@@ -12,7 +13,6 @@ use super::lookup::labels::{self, Named};
 use super::output::format::Text;
 use super::output::{Failure, Output};
 use super::pinset::query;
-use args::table::Values;
 
 /// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
 pub(crate) struct Request<'a> {

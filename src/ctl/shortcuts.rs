@@ -2,11 +2,12 @@
 
 use std::ffi::OsString;
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag, Run};
+
 use super::app;
 use super::folders::remove;
 use super::output::Failure;
-use args::declare::command;
-use args::table::{Argument, Command, Flag, Run};
 
 /// The shortcuts, and the commands whose arguments and flags they take.
 const ALIASES: [(&str, [&str; 2]); 3] = [

@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use args::table::Parsed;
 use cluster_api as api;
 use cluster_api::testing::cluster::{FakeCluster, PEER};
 use cluster_client::Dialer;
@@ -19,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::output::{Failure, Output};
 use super::{app, connect};
-use args::table::Parsed;
 
 /// The ID of a peer that is not a member of the cluster.
 const OTHER: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";

@@ -9,15 +9,14 @@ use std::time::{Duration, Instant};
 
 use cluster_client::RestClient;
 use cluster_types::PinQuery;
+use ctl::escape::clean;
+use ctl::lookup::labels;
+use ctl::lookup::peer_names::{expired_names, member_names, ping_names};
+use ctl::render::view::Names;
 use futures::{Stream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-use ctl::lookup::labels;
-use ctl::lookup::peer_names::{expired_names, member_names, ping_names};
-use ctl::escape::clean;
-use ctl::render::view::Names;
 
 /// Maximum number of pins cached for completion. Each takes about 150 bytes.
 pub(crate) const MAX_PINS: usize = 10_000;

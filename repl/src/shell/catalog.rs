@@ -4,12 +4,13 @@
 use std::ffi::OsString;
 
 use args::arity::Surplus;
-use ctl::folders::{remove, search};
 use args::declare::command;
 use args::habits::hints;
 use args::table::{App, Argument, Command, Flag, Run, Stop, Values, nearest, parse_flags};
 use args::{ctl, empty};
+use ctl::folders::{remove, search};
 use ctl::render::view::excerpt;
+
 use crate::shell::parse::Word;
 
 /// The name of the shell's executable.
@@ -88,7 +89,7 @@ pub(crate) fn app() -> App {
         description: ABOUT,
         flags,
         commands,
-        needs_command: false,
+        ..App::default()
     }
 }
 

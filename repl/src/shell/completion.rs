@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use args::table::{App, Argument, Command, Flag, Kind};
 use cluster_types::TrackerStatus;
 use cluster_types::text::is_control;
-
-use args::table::{App, Argument, Command, Flag, Kind};
 use ctl::escape::quote;
 use ctl::render::view::truncate_middle;
+
 use crate::shell::cache::CacheSnapshot;
 use crate::shell::catalog;
 use crate::shell::filter::FIELDS;

@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use cluster_types::go::time::Time;
-
 use ctl::render::view::excerpt;
+
 use crate::shell::pager::Pager;
 use crate::shell::parse::Redirect;
 use crate::shell::screen::{Program, Screen};

@@ -2,13 +2,13 @@
 
 use std::ffi::OsStr;
 
+use args::table::{Argument, Run};
 use cluster_types::{FileKind, parse_cid};
-
 use ctl::folders::search;
 use ctl::lookup::names;
 use ctl::output::{Failure, Output};
-use args::table::{Argument, Run};
 use ctl::render::view::excerpt;
+
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;

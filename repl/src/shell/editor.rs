@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster_client::RestClient;
+use ctl::render::colour::Tone;
 use parking_lot::Mutex;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
@@ -15,7 +16,6 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 use tokio::runtime::Handle;
 
-use ctl::render::colour::Tone;
 use crate::shell::cache::Cache;
 use crate::shell::completion::{self, Context};
 use crate::shell::directory::Directory;

@@ -1,7 +1,8 @@
 //! Errors of shell commands, and the conversion of API errors to messages that suggest a next step.
 
-use cluster_client::{self as client, TransportFailure};
-
+use cluster_api::Code;
+use cluster_client::{self as client, ErrorKind, TransportFailure};
+use cluster_types::api::space::NOT_ENOUGH_PEERS;
 use ctl::answer::essence;
 use ctl::lookup::names::NameError;
 use ctl::lookup::peer_names::Unresolved;
@@ -55,18 +56,19 @@ impl From<NameError> for CommandError {
 
 impl From<Failure> for CommandError {
     fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Gone => Self::OutputClosed,
-            Failure::Call(error) => error.into(),
-            Failure::Line(failure) => {
-                let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
-                let text = with_suggestion(line.strip_prefix(": ").unwrap_or(line));
-                if FINDING_CODES.contains(&failure.code) {
-                    Self::Finding(text)
-                } else {
-                    Self::Message(text)
-                }
-            }
+        let (failure, kind) = match failure {
+            Failure::Gone => return Self::OutputClosed,
+            Failure::Call(error) => return error.into(),
+            Failure::Line(failure) => (failure, None),
+            Failure::CallAsLine(failure, kind) => (failure, Some(kind)),
+        };
+
+        let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
+        let text = with_suggestion(line.strip_prefix(": ").unwrap_or(line), kind.as_ref());
+        if FINDING_CODES.contains(&failure.code) {
+            Self::Finding(text)
+        } else {
+            Self::Message(text)
         }
     }
 }
@@ -77,8 +79,8 @@ pub(crate) type CommandResult = Result<(), CommandError>;
 /// Formats the error of a failed API call, with a suggestion for what to try next.
 pub(crate) fn describe_call_error(error: &client::Error) -> String {
     let is_dial = matches!(
-        TransportFailure::of(&error.message),
-        Some(TransportFailure::Dial { .. })
+        error.kind,
+        ErrorKind::Transport(TransportFailure::Dial { .. })
     );
     match error.code {
         401 => "the peer requires valid credentials; use --basic-auth USER:PASSWORD or --token"
@@ -89,22 +91,23 @@ pub(crate) fn describe_call_error(error: &client::Error) -> String {
                 essence(&error.message)
             )
         }
-        _ => with_suggestion(&error.message),
+        _ => with_suggestion(&error.message, Some(&error.kind)),
     }
 }
 
-/// Appends a suggestion for what to try next to a recognized error message.
-pub(crate) fn with_suggestion(message: &str) -> String {
-    if let Some(TransportFailure::Dial { cause }) = TransportFailure::of(message) {
-        let cause = cause.replace(": connect: ", ": ");
-        return format!("the peer cannot be reached at {cause}; is it running?");
-    }
-
-    let next = match message {
-        "pin is not part of the pinset" => "; use find TEXT to search by name",
-        _ if message.starts_with("not enough peers to allocate") => "; run peers to list the peers",
+/// Appends a suggestion for what to try next to an error message. `kind` is that of the failed
+/// call, if there was one.
+pub(crate) fn with_suggestion(message: &str, kind: Option<&ErrorKind>) -> String {
+    let next = match kind {
+        Some(ErrorKind::Transport(TransportFailure::Dial { target, reason })) => {
+            let reason = reason.strip_prefix("connect: ").unwrap_or(reason);
+            return format!("the peer cannot be reached at {target}: {reason}; is it running?");
+        }
+        Some(ErrorKind::Refusal(Code::PinNotFound)) => "; use find TEXT to search by name",
+        Some(ErrorKind::Refusal(Code::Follower)) => "; connect to a peer that is not a follower",
+        // The Go implementation fixes the words of the remaining errors.
+        _ if message.starts_with(NOT_ENOUGH_PEERS) => "; run peers to list the peers",
         _ if message.ends_with("Recursive option is not set") => "; use add -r for directories",
-        _ if message.contains("follower mode") => "; connect to a peer that is not a follower",
         _ if message.ends_with("EOF") => "; the peer closed the connection",
         _ => "",
     };
@@ -135,20 +138,26 @@ mod tests {
 
     #[test]
     fn failures_suggest_what_to_try() {
-        let refused = "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
+        let mut refused = client::Error::unanswered("any words");
+        refused.kind = ErrorKind::Transport(TransportFailure::Dial {
+            target: "127.0.0.1:9094".into(),
+            reason: "connect: connection refused".into(),
+        });
         assert_eq!(
-            with_suggestion(refused),
+            describe_call_error(&refused),
             "the peer cannot be reached at 127.0.0.1:9094: connection refused; is it running?"
         );
-        assert_eq!(with_suggestion("no"), "no");
-        let of_daemon = refused.replace("9094/id", "5001/api/v0/pin/ls");
-        assert_eq!(with_suggestion(&of_daemon), of_daemon);
-        let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer".to_owned();
+
+        let of_daemon =
+            "Post \"http://127.0.0.1:5001/api/v0/id\": dial tcp 127.0.0.1:5001: refused";
         assert_eq!(
-            describe_call_error(&client::Error {
-                code: 0,
-                message: reset
-            }),
+            describe_call_error(&client::Error::refusal(500, of_daemon)),
+            of_daemon
+        );
+
+        let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer";
+        assert_eq!(
+            describe_call_error(&client::Error::unanswered(reset)),
             "the peer cannot be reached: connection reset by peer; is it running?"
         );
     }

@@ -20,14 +20,14 @@ use cluster_types::values::{find_peer, parse_size};
 use cluster_types::{
     Cid, FileInfo, GlobalPinInfo, PeerId, Pin, PinInfoShort, PinMode, TrackerStatus, parse_span,
 };
+use ctl::lookup::labels::every_name;
+use ctl::render::view::{Names, excerpt};
 use regex::Regex;
 
 pub(crate) use self::certainty::Responses;
 use self::certainty::Truth;
-use ctl::lookup::labels::every_name;
-use ctl::render::view::{Names, excerpt};
 use crate::shell::parse::Word;
-use crate::shell::pipe::expression;
+use crate::shell::pipe::{InvalidPattern, expression};
 
 /// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
@@ -161,7 +161,7 @@ pub(crate) struct Subject<'a> {
 
 impl Filter {
     /// Parses the words after `where`.
-    pub(crate) fn parse(words: &[Word]) -> Result<Self, String> {
+    pub(crate) fn parse(words: &[Word]) -> Result<Self, ParseError> {
         let mut tokens = tokens(words)?;
         tokens.reverse();
         let mut parser = Parser { tokens, depth: 0 };
@@ -172,10 +172,7 @@ impl Filter {
                 node,
                 ambiguity: OnceLock::new(),
             }),
-            Some(token) => Err(format!(
-                "{} is not expected here; join conditions with and or with or",
-                token.shown()
-            )),
+            Some(token) => Err(token.unexpected("join conditions with and or with or")),
         }
     }
 
@@ -466,6 +463,44 @@ fn n_replicas<'a>(rows: impl Iterator<Item = &'a PinInfoShort>) -> i64 {
     rows.map(|row| i64::from(row.status.0 & HELD.0 != 0)).sum()
 }
 
+/// Why the words after `where` are no condition. `name` is a field as the user has typed it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ParseError {
+    #[error("nothing follows where: try where status=error")]
+    Empty,
+    #[error("{token} is not expected here; {advice}")]
+    Unexpected { token: String, advice: &'static str },
+    #[error("the expression ends where a condition is expected")]
+    Unfinished,
+    #[error("the expression is nested more than {MAX_DEPTH} deep")]
+    TooDeep,
+    #[error("a parenthesis is not closed")]
+    Unclosed,
+    #[error("{name} needs an operator and a value; try {name}=… or {name}~…")]
+    NoOperator { name: String },
+    #[error("{name} needs a value after the operator")]
+    NoValue { name: String },
+    #[error("there is no {what} \"{shown}\"; choose from {}", .known.join(", "))]
+    Unknown {
+        what: &'static str,
+        shown: String,
+        known: Vec<&'static str>,
+    },
+    #[error("\"{shown}\" is not {kind}: {name} takes {examples}")]
+    InvalidValue {
+        name: String,
+        shown: String,
+        kind: &'static str,
+        examples: &'static str,
+    },
+    #[error("{name} is a text field; compare it with =, !=, ~ or !~")]
+    UnorderedText { name: String },
+    #[error("{name} cannot be compared by {sign}")]
+    WrongOperator { name: String, sign: String },
+    #[error(transparent)]
+    Pattern(#[from] InvalidPattern),
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Token {
     Open,
@@ -476,6 +511,11 @@ enum Token {
 }
 
 impl Token {
+    fn unexpected(&self, advice: &'static str) -> ParseError {
+        let token = self.shown();
+        ParseError::Unexpected { token, advice }
+    }
+
     fn shown(&self) -> String {
         match self {
             Self::Open => "(".into(),
@@ -491,14 +531,14 @@ impl Token {
 }
 
 /// Splits words into text, operator and parenthesis tokens. Quoted characters are always text.
-fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
+fn tokens(words: &[Word]) -> Result<Vec<Token>, ParseError> {
     let mut found = Vec::new();
     for word in words {
         split_word(word, &mut found);
     }
 
     if found.is_empty() {
-        Err("nothing follows where: try where status=error".into())
+        Err(ParseError::Empty)
     } else {
         Ok(found)
     }
@@ -594,7 +634,7 @@ impl Parser {
         is_wanted
     }
 
-    fn any(&mut self) -> Result<Node, String> {
+    fn any(&mut self) -> Result<Node, ParseError> {
         let mut nodes = vec![self.all()?];
         while self.word("or") {
             nodes.push(self.all()?);
@@ -606,7 +646,7 @@ impl Parser {
         })
     }
 
-    fn all(&mut self) -> Result<Node, String> {
+    fn all(&mut self) -> Result<Node, ParseError> {
         let mut nodes = vec![self.one()?];
         while self.word("and") {
             nodes.push(self.one()?);
@@ -618,12 +658,10 @@ impl Parser {
         })
     }
 
-    fn one(&mut self) -> Result<Node, String> {
+    fn one(&mut self) -> Result<Node, ParseError> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(format!(
-                "the expression is nested more than {MAX_DEPTH} deep"
-            ));
+            return Err(ParseError::TooDeep);
         }
 
         let node = if self.word("not") {
@@ -632,7 +670,7 @@ impl Parser {
             self.tokens.pop();
             let node = self.any()?;
             if self.tokens.pop() != Some(Token::Close) {
-                return Err("a parenthesis is not closed".into());
+                return Err(ParseError::Unclosed);
             }
             node
         } else {
@@ -643,27 +681,22 @@ impl Parser {
         Ok(node)
     }
 
-    fn comparison(&mut self) -> Result<Node, String> {
+    fn comparison(&mut self) -> Result<Node, ParseError> {
         let name = match self.tokens.pop() {
             Some(Token::Text(name, _)) => name,
             Some(token) => {
-                return Err(format!(
-                    "{} is not expected here; expected a field name",
-                    token.shown()
-                ));
+                return Err(token.unexpected("expected a field name"));
             }
-            None => return Err("the expression ends where a condition is expected".into()),
+            None => return Err(ParseError::Unfinished),
         };
         let field = field(&name)?;
 
         let Some(Token::Op(op)) = self.tokens.pop() else {
-            return Err(format!(
-                "{name} needs an operator and a value; try {name}=… or {name}~…"
-            ));
+            return Err(ParseError::NoOperator { name });
         };
 
         let Some(Token::Text(text, _)) = self.tokens.pop() else {
-            return Err(format!("{name} needs a value after the operator"));
+            return Err(ParseError::NoValue { name });
         };
 
         let value = value(&field, &name, op, text)?;
@@ -676,7 +709,7 @@ impl Parser {
     }
 }
 
-fn field(name: &str) -> Result<Field, String> {
+fn field(name: &str) -> Result<Field, ParseError> {
     Ok(match name.to_ascii_lowercase().as_str() {
         "name" => Field::Name,
         "cid" => Field::Cid,
@@ -694,23 +727,26 @@ fn field(name: &str) -> Result<Field, String> {
         "size" => Field::Size,
         lower if lower.starts_with("meta.") => Field::Meta(name["meta.".len()..].to_owned()),
         _ => {
-            let known = FIELDS.map(|(name, _)| name).join(", ");
-            return Err(format!(
-                "there is no field \"{}\"; choose from {known}",
-                excerpt(name, 40)
-            ));
+            return Err(ParseError::Unknown {
+                what: "field",
+                shown: excerpt(name, 40),
+                known: FIELDS.map(|(name, _)| name).into(),
+            });
         }
     })
 }
 
 /// Parses the value of a comparison, and checks that the field, typed as `name`, supports the
 /// operator.
-fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, String> {
+fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, ParseError> {
     let is_order = matches!(op, Op::Less | Op::Greater | Op::AtMost | Op::AtLeast);
     let is_match = matches!(op, Op::Matches | Op::MatchesNot);
-    let shown = excerpt(&text, 60);
-    let invalid =
-        |kind: &str, examples: &str| format!("\"{shown}\" is not {kind}: {name} takes {examples}");
+    let invalid = |kind, examples| ParseError::InvalidValue {
+        name: name.into(),
+        shown: excerpt(&text, 60),
+        kind,
+        examples,
+    };
 
     let value = match field {
         Field::Created | Field::Expires if text != "never" => {
@@ -737,36 +773,31 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
         Field::Status => Value::Status(parse_status(&text)?),
         _ if is_match => return Ok(Value::Pattern(Box::new(expression(&text)?))),
         _ if is_order => {
-            return Err(format!(
-                "{name} is a text field; compare it with =, !=, ~ or !~"
-            ));
+            return Err(ParseError::UnorderedText { name: name.into() });
         }
         _ => Value::Text(text),
     };
 
     if is_match || (is_order && matches!(value, Value::Status(_) | Value::Text(_))) {
-        return Err(format!(
-            "{name} cannot be compared by {}",
-            Token::Op(op).shown()
-        ));
+        return Err(ParseError::WrongOperator {
+            name: name.into(),
+            sign: Token::Op(op).shown(),
+        });
     }
     Ok(value)
 }
 
-fn parse_status(text: &str) -> Result<TrackerStatus, String> {
+fn parse_status(text: &str) -> Result<TrackerStatus, ParseError> {
     let name = text.to_ascii_lowercase();
     let status = TrackerStatus::all().find(|status| status.0 != 0 && status.name() == Some(&name));
 
-    status.ok_or_else(|| {
-        let known: Vec<_> = TrackerStatus::all()
+    status.ok_or_else(|| ParseError::Unknown {
+        what: "status",
+        shown: excerpt(text, 60),
+        known: TrackerStatus::all()
             .skip(1)
             .filter_map(TrackerStatus::name)
-            .collect();
-        format!(
-            "there is no status \"{}\"; choose from {}",
-            excerpt(text, 60),
-            known.join(", ")
-        )
+            .collect(),
     })
 }
 

@@ -1,12 +1,12 @@
 //! Checks that precede a command: argument validation and confirmation of risky operations.
 
+use args::table::{App, Run};
 use cluster_client::RestClient;
 use cluster_types::text::counted;
 use cluster_types::{parse_cid, parse_peer_id};
-
 use ctl::lookup::labels;
-use args::table::{App, Run};
 use ctl::render::view::{Names, excerpt};
+
 use crate::shell::catalog::{self, Action};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
@@ -27,7 +27,8 @@ pub(crate) fn check_arguments(run: &Run) -> CommandResult {
     let check_cid = |text: &str| match parse_cid(text) {
         Ok(_) => Ok(()),
         Err(cause) => {
-            let cause = cause.trim_start_matches("invalid cid: ").to_owned();
+            let cause = cause.to_string();
+            let cause = cause.trim_start_matches("invalid cid: ");
             Err(CommandError::Usage(format!(
                 "{name}: \"{}\" is not a valid CID: {cause}",
                 excerpt(text, 60)
@@ -209,8 +210,7 @@ impl Confirmer<'_> {
             .iter()
             .filter_map(|arg| parse_cid(&arg.to_string_lossy()).ok())
         {
-            if let Some(question) = ctl::tokens_question(client, &run.flags, cid).await
-            {
+            if let Some(question) = ctl::tokens_question(client, &run.flags, cid).await {
                 self.confirm(&excerpt(&question, 400))?;
             }
         }

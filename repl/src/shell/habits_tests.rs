@@ -2,9 +2,10 @@
 
 use std::ffi::OsString;
 
-use super::vocabulary::{CTL_COMMANDS, CTL_FLAGS, SHELL_FLAGS};
 use args::arity::Surplus;
+use args::habits::vocabulary::{CTL_COMMANDS, CTL_FLAGS, SHELL_FLAGS};
 use args::table::{App, Parsed, Run};
+
 use crate::shell::catalog;
 use crate::shell::parse::Word;
 

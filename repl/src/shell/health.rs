@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use cluster_client::RestClient;
 use cluster_types::{HealthProblem, HealthReport, HealthSummary};
-
 use ctl::escape::clean;
+
 use crate::shell::error::describe_call_error;
 
 const TIMEOUT: Duration = Duration::from_secs(10);

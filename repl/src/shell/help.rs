@@ -4,6 +4,7 @@ use args::help;
 use args::table::{App, Command};
 use ctl::render::table::wrap;
 use ctl::render::view::{excerpt, width};
+
 use crate::shell::catalog;
 use crate::shell::error::CommandError;
 use crate::shell::pipe::STAGES;
@@ -76,8 +77,7 @@ fn unwrapped_page(app: &App, path: &[String], joins_lines: bool) -> Result<Strin
             if let Some((name, usage, about)) = STAGES.iter().find(|(known, ..)| known == name) {
                 return Ok(format!("| {name} {usage}\n{about}\n"));
             }
-            let near =
-                args::table::nearest(name, commands.iter().map(|command| command.name));
+            let near = args::table::nearest(name, commands.iter().map(|command| command.name));
             let near = near
                 .map(|near| format!("; did you mean {near}?"))
                 .unwrap_or_default();

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use cluster_client::{self as client, RestClient};
+use ctl::omissions;
 use futures::future::BoxFuture;
 
 use super::cache::Cache;
 use super::directory::Directory;
 use super::error::{CommandError, CommandResult};
 use super::pipe::Pipe;
-use ctl::omissions;
 
 /// A function that creates an API client for an address.
 pub type Connector =

@@ -4,16 +4,16 @@
 use std::ffi::OsStr;
 use std::time::Duration;
 
+use args::table::Argument;
 use cluster_client::RestClient;
 use cluster_types::text::is_control;
 use cluster_types::{FileKind, FilePin, PinQuery};
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-
 use ctl::answer::{Answer, Sink, Wants};
+use ctl::escape::quote;
 use ctl::lookup::{labels, names};
 use ctl::output::Output;
-use args::table::Argument;
-use ctl::escape::quote;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+
 use crate::shell::completion::MAX_SHOWN;
 use crate::shell::directory::Directory;
 use crate::shell::parse::unquote;

@@ -5,10 +5,10 @@ use std::error::Error;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use regex::Regex;
-
 use args::table::{Argument, Run};
 use ctl::render::view::excerpt;
+use regex::Regex;
+
 use crate::shell::error::CommandError;
 use crate::shell::parse::Word;
 

@@ -10,6 +10,8 @@ pub(crate) mod editor;
 pub(crate) mod error;
 mod filter;
 pub(crate) mod guard;
+#[cfg(test)]
+mod habits_tests;
 pub(crate) mod health;
 pub(crate) mod help;
 pub(crate) mod host;

@@ -8,11 +8,11 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use cluster_client::RestClient;
-
-use ctl::{DialerOf, connect};
 use args::exit::{self, Failure};
 use args::table::{App, Argument, Flag, Kind};
+use cluster_client::RestClient;
+use ctl::{DialerOf, connect};
+
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
 use crate::shell::completion::{self, Context, typed};
 use crate::shell::directory::Directory;
@@ -205,7 +205,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    
+
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
     const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 

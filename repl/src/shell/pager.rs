@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use crossterm::event::{self, Event, KeyCode, KeyEventKind};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
-
 use ctl::render::view::{truncate, width};
+
 use crate::shell::screen::Screen;
 
 const PROMPT: &str = "-- More -- Space: next page, Enter: next line, b: back, a: all, q: stop";

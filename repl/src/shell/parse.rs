@@ -12,6 +12,7 @@ use std::fmt;
 use std::ops::Range;
 
 use ctl::render::view::excerpt;
+
 use crate::shell::filter::ends_in_field;
 use crate::shell::local_paths::with_home;
 
@@ -380,8 +381,9 @@ fn variable_name(rest: &str) -> (&str, usize) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use ctl::escape::quote;
+
+    use super::*;
 
     fn read(line: &str) -> Result<Vec<Statement>, Error> {
         let known = |name: &str| match name {

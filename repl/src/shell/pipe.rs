@@ -9,9 +9,6 @@ use std::time::{Duration, Instant};
 
 use cluster_types::Cid;
 use cluster_types::go::time::Time;
-use indicatif::ProgressBar;
-use regex::{Regex, RegexBuilder};
-
 use ctl::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use ctl::escape::clean;
 use ctl::render::colour::Tone;
@@ -19,6 +16,9 @@ use ctl::render::columns::{Selection, position, select};
 use ctl::render::csv::{field, record};
 use ctl::render::table::Table;
 use ctl::render::view::{View, excerpt};
+use indicatif::ProgressBar;
+use regex::{Regex, RegexBuilder};
+
 use crate::shell::destination::{Delivery, Destination};
 use crate::shell::error::CommandError;
 use crate::shell::parse::{Redirect, Word};
@@ -745,6 +745,7 @@ fn stage(words: &[String]) -> Result<Stage, String> {
         let number = text.trim_start_matches('-').parse::<usize>();
         number.map_err(|_| format!("{name}: \"{}\" is not a number", excerpt(text, 40)))
     };
+    let pattern = |text| expression(text).map_err(|error| error.to_string());
 
     match words[..] {
         ["head"] => Ok(Stage::Head(10)),
@@ -754,8 +755,8 @@ fn stage(words: &[String]) -> Result<Stage, String> {
             n if n > MAX_BUFFERED => Err(format!("tail: {n} is more than {MAX_BUFFERED}")),
             n => Ok(Stage::Tail(n, VecDeque::new())),
         },
-        ["grep", "-v", text] => expression(text).map(|found| Stage::Grep(Box::new(found), true)),
-        ["grep", text] => expression(text).map(|found| Stage::Grep(Box::new(found), false)),
+        ["grep", "-v", text] => Ok(Stage::Grep(Box::new(pattern(text)?), true)),
+        ["grep", text] => Ok(Stage::Grep(Box::new(pattern(text)?), false)),
         ["count"] => Ok(Stage::Count(0)),
         ["sort", field] => Ok(sorting(field, false)),
         ["sort", field, "desc"] => Ok(sorting(field, true)),
@@ -781,23 +782,27 @@ fn sorting(field: &str, is_descending: bool) -> Stage {
     }
 }
 
+/// A text that is no regular expression.
+#[derive(Debug, thiserror::Error)]
+#[error("\"{}\" is not a valid regular expression: {cause}", excerpt(.text, 60))]
+pub(crate) struct InvalidPattern {
+    text: String,
+    cause: String,
+}
+
 /// Compiles a regular expression. It is case-sensitive only if it contains an upper-case letter.
-pub(crate) fn expression(text: &str) -> Result<Regex, String> {
+pub(crate) fn expression(text: &str) -> Result<Regex, InvalidPattern> {
     RegexBuilder::new(text)
         .case_insensitive(!text.contains(char::is_uppercase))
         .size_limit(MAX_REGEX_BYTES)
         .build()
         .map_err(|error| {
-            let cause = error.to_string();
-            let cause = cause
-                .lines()
-                .last()
-                .unwrap_or_default()
-                .trim_start_matches("error: ")
-                .to_owned();
-            format!(
-                "\"{}\" is not a valid regular expression: {cause}",
-                excerpt(text, 60)
-            )
+            // The lines before the last one repeat the pattern, and point into it.
+            let report = error.to_string();
+            let cause = report.lines().last().unwrap_or_default();
+            InvalidPattern {
+                text: text.to_owned(),
+                cause: cause.trim_start_matches("error: ").to_owned(),
+            }
         })
 }

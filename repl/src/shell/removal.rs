@@ -4,18 +4,18 @@
 //! does not skip them. The conditions of `pins where` are checked in `filter::ambiguity`, and
 //! `filter::certainty` leaves out the pins for which they are unknown.
 
+use args::table::Run;
 use cluster_client::RestClient;
 use cluster_types::{
     CLAIM_PREFIX, Cid, FileInfo, FilePin, Party, Pin, PinQuery, PinTypes, parse_cid,
 };
-use regex::Regex;
-
 use ctl::answer::{Cell, Rows};
+use ctl::escape::quote;
 use ctl::lookup::labels;
 use ctl::pinset::owners;
-use args::table::Run;
-use ctl::escape::quote;
 use ctl::render::view::View;
+use regex::Regex;
+
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;
@@ -58,7 +58,8 @@ impl Search {
             if let [name, .., pattern] = &stage[..]
                 && name.to_string() == "grep"
             {
-                searches.push(Self::Pattern(expression(&pattern.to_string())?));
+                let pattern = expression(&pattern.to_string());
+                searches.push(Self::Pattern(pattern.map_err(|error| error.to_string())?));
             }
         }
         Ok(searches)

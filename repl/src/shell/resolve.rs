@@ -1,13 +1,13 @@
 //! Resolves pin names, peer names and abbreviated IDs (as printed in tables) to full CIDs and peer
 //! IDs.
 
+use args::table::Run;
 use cluster_types::Cid;
-
 use ctl::lookup::names::{Lookup, NameError, find_pin, given_name};
 use ctl::lookup::peer_names::PeerResolver;
 use ctl::output::{Failure, Output};
-use args::table::Run;
 use ctl::render::view::excerpt;
+
 use crate::shell::error::CommandError;
 use crate::shell::host::Host;
 use crate::shell::parse::Word;
@@ -85,7 +85,6 @@ async fn resolve_pin(
 #[cfg(test)]
 mod tests {
     use cluster_types::{cid_begins, parse_cid};
-
     use ctl::render::view::truncate_middle;
 
     #[test]

@@ -9,13 +9,12 @@ use std::time::Duration;
 use crossterm::cursor::MoveTo;
 use crossterm::execute;
 use crossterm::terminal::{Clear, ClearType};
-use indicatif::{ProgressBar, ProgressStyle};
-use parking_lot::Mutex;
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
-
 use ctl::escape::clean;
 use ctl::render::colour::Tone;
 use ctl::render::view::terminal_columns;
+use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 /// Terminal height to assume if it cannot be detected.
 const DEFAULT_LINES: usize = 24;

@@ -5,8 +5,8 @@ use std::io::Read as _;
 
 pub(crate) use cluster_types::go::system::error_text as cause;
 use cluster_types::text::{check_start, first_invalid_line, to_utf8};
-
 use ctl::render::view::excerpt;
+
 use crate::shell::parse::MAX_LINE_BYTES;
 
 /// Reads a whole script file, so that it can be checked for syntax errors before any command runs.

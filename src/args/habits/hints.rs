@@ -4,7 +4,6 @@ use std::ffi::OsString;
 
 use super::spelling::{find, first_unknown, longer_flag};
 use super::vocabulary::{self, Hint};
-use crate::ctl;
 use crate::table::{App, Command, Flag, nearest};
 
 const CTL: &str = "ipfs-cluster-ctl";
@@ -39,7 +38,7 @@ pub(crate) fn for_command(app: &App, path: &[&str], word: &str) -> Option<String
 
 fn in_other_program(app: &App, word: &str) -> Option<String> {
     let program = if app.name == SERVICE {
-        has(&ctl::app().commands, word).then_some(CTL)
+        app.other_commands.contains(&word).then_some(CTL)
     } else {
         lists(vocabulary::OF_SERVICE, word).then_some(SERVICE)
     }?;

@@ -4,7 +4,7 @@
 
 /// The commands after which a hint applies, the words that get it, and its text. The first field is
 /// blank for the top level, and `*` for any command.
-pub(super) type Hint = (&'static str, &'static str, &'static str);
+pub type Hint = (&'static str, &'static str, &'static str);
 
 /// The commands that only `ipfs-cluster-service` has.
 pub(super) const OF_SERVICE: &str = "up invite doctor daemon config state adopt key demo";
@@ -44,7 +44,7 @@ pub(super) const FLAG_SYNONYMS: &[&str] = &[
 ];
 
 /// Commands that ctl and the shell lack.
-pub(super) const CTL_COMMANDS: &[Hint] = &[
+pub const CTL_COMMANDS: &[Hint] = &[
     (
         "",
         "remove delete del unpin forget",
@@ -211,7 +211,7 @@ pub(super) const SERVICE_COMMANDS: &[Hint] = &[
 ];
 
 /// Flags that the commands of ctl and the shell lack.
-pub(super) const CTL_FLAGS: &[Hint] = &[
+pub const CTL_FLAGS: &[Hint] = &[
     (
         "ls",
         "l long a all la al lh lah R lR",
@@ -284,7 +284,7 @@ pub(super) const CTL_FLAGS: &[Hint] = &[
 ];
 
 /// Flags for which the shell has another hint than ctl.
-pub(super) const SHELL_FLAGS: &[Hint] = &[
+pub const SHELL_FLAGS: &[Hint] = &[
     (
         "*",
         "json enc encoding",

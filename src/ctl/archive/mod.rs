@@ -4,10 +4,9 @@ pub(super) mod interrupt;
 mod reporter;
 pub(super) mod run;
 
-use cluster_types::go::time::Duration;
-
 use args::declare::{command, group};
 use args::table::{Argument, Command, Flag};
+use cluster_types::go::time::Duration;
 
 /// Declares the `archive` command group.
 pub(super) fn command_group() -> Command {

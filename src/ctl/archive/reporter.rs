@@ -3,13 +3,12 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use args::exit;
 use cluster_types::Pin;
 use cluster_types::go::size;
 use cluster_types::text::one_line;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
-
-use args::exit;
 
 const REDRAW_EVERY: Duration = Duration::from_millis(250);
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 use archive::{
     Archive, Context, CreateOptions, Env, Error, Progress as _, PruneOptions, RestoreOptions,
 };
+use args::exit;
+use args::table::{Run, Values};
 use cluster_client::RestClient;
 use cluster_types::text::counted;
 use futures::future::LocalBoxFuture;
@@ -18,8 +20,6 @@ use super::reporter::Reporter;
 use crate::answer::{Cell, Rows};
 use crate::output::{Failure, Output};
 use crate::{DialerOf, connect};
-use args::exit;
-use args::table::{Run, Values};
 
 /// Exit codes, as in restic.
 const INCOMPLETE: u8 = 3;
@@ -147,7 +147,12 @@ fn failure(error: Error) -> Failure {
         | Error::Invalid(_)
         | Error::Scratch(_) => 1,
     };
-    Failure::Line(exit::Failure::new(USING_ARCHIVE, error).with_code(code))
+
+    let line = exit::Failure::new(USING_ARCHIVE, &error).with_code(code);
+    match error.failed_call() {
+        Some(call) => Failure::CallAsLine(line, call.kind.clone()),
+        None => Failure::Line(line),
+    }
 }
 
 /// Ends a command that has finished, with the exit code [`INCOMPLETE`] unless it has succeeded.

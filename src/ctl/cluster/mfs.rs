@@ -1,12 +1,12 @@
 //! The command `ipfs restore-mfs`.
 
+use args::declare::command;
+use args::table::{Argument, Command};
 use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::text::one_line;
 
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Argument, Command};
 
 /// Declares the command.
 pub(crate) fn restore_command() -> Command {

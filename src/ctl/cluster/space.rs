@@ -1,5 +1,6 @@
 //! The `health capacity` command, which is also `du`.
 
+use args::table::Flag;
 use cluster_types::go::time::Time;
 use cluster_types::text::counted;
 use cluster_types::{Capacity, GuestUsage, HealthPeer, SpaceUsage};
@@ -9,7 +10,6 @@ use crate::lookup::peer_names::label;
 use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::table::Flag;
 
 /// Declares the flags of `health capacity`.
 pub(crate) fn flags() -> Vec<Flag> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use args::exit;
 use cluster_client::{self as client, RestClient};
 use cluster_types::go::size;
 use cluster_types::go::time::Time;
@@ -15,7 +16,6 @@ use crate::escape::clean;
 use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::exit;
 
 /// How long the peer may take at most. A check that hangs would alert nobody.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -126,13 +126,10 @@ pub(crate) async fn hint_at_missing_copies(client: &RestClient, output: &mut Out
 
 async fn read_report(client: &RestClient) -> client::Result<HealthReport> {
     let report = client.health_headlines();
-    let silence = client::Error {
-        code: 0,
-        message: format!(
-            "the peer has not responded for {REPORT_TIMEOUT:?}, so the health is unknown; check \
+    let silence = client::Error::unanswered(format!(
+        "the peer has not responded for {REPORT_TIMEOUT:?}, so the health is unknown; check \
              its machine, or ask another peer with --host"
-        ),
-    };
+    ));
     timeout(REPORT_TIMEOUT, report).await.map_err(|_| silence)?
 }
 

@@ -2,6 +2,8 @@
 
 use std::io::Read as _;
 
+use args::declare::{command, group};
+use args::table::{Argument, Command, Flag, Values};
 use cluster_types::api::phrases::OPEN_API;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -16,8 +18,6 @@ use crate::escape::quote;
 use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::{command, group};
-use args::table::{Argument, Command, Flag, Values};
 
 /// Maximum size of a token file. The API refuses longer headers by default.
 const MAX_FILE_BYTES: usize = 8192;
@@ -256,9 +256,25 @@ pub(crate) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Re
     Ok(())
 }
 
+/// Why no token could be read. No message quotes a token or the content of its file.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum TokenError {
+    #[error("both a token and a token file are given; use one of them")]
+    Both,
+    #[error("a token was given in place of a file name; use --token or CLUSTER_TOKEN")]
+    TokenAsPath,
+    #[error("cannot read the token file {0:?}: {1}")]
+    Unreadable(String, std::io::Error),
+    #[error("the token file {0:?}: {1}")]
+    Encoding(String, &'static str),
+    #[error("the token file {0:?} must hold one token and nothing else")]
+    NotOneToken(String),
+}
+
 /// Returns the token that `--token` or `--token-file` gives, or an empty string. A flag takes
 /// precedence over the environment variable of the other flag.
-pub(crate) fn given(globals: &Values) -> Result<String, String> {
+pub(crate) fn given(globals: &Values) -> Result<String, TokenError> {
     let [token, file] =
         ["token", "token-file"].map(|flag| (globals.string(flag), globals.is_argument(flag)));
     choose(token, file)
@@ -266,7 +282,7 @@ pub(crate) fn given(globals: &Values) -> Result<String, String> {
 
 /// Returns the token that `CLUSTER_TOKEN` or `CLUSTER_TOKEN_FILE` gives, or an empty string.
 /// Performs blocking I/O.
-pub fn from_env() -> Result<String, String> {
+pub fn from_env() -> Result<String, TokenError> {
     let [token, path] =
         ["CLUSTER_TOKEN", "CLUSTER_TOKEN_FILE"].map(|name| std::env::var(name).unwrap_or_default());
     choose((&token, false), (&path, false))
@@ -277,9 +293,9 @@ pub fn from_env() -> Result<String, String> {
 fn choose(
     (token, has_token_flag): (&str, bool),
     (path, has_file_flag): (&str, bool),
-) -> Result<String, String> {
+) -> Result<String, TokenError> {
     if has_token_flag == has_file_flag && !token.is_empty() && !path.is_empty() {
-        return Err("both a token and a token file are given; use one of them".to_owned());
+        return Err(TokenError::Both);
     }
 
     if has_file_flag || (!has_token_flag && !path.is_empty()) {
@@ -289,29 +305,26 @@ fn choose(
     }
 }
 
-/// Reads a token from a file. The errors quote neither the content nor a token that was given as
-/// the path.
-pub(crate) fn read_file(path: &str) -> Result<String, String> {
+/// Reads a token from a file. Performs blocking I/O.
+pub(crate) fn read_file(path: &str) -> Result<String, TokenError> {
     let mut bytes = Vec::new();
     let limit = MAX_FILE_BYTES as u64 + 1;
     let read = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     if let Err(cause) = read {
         return Err(if path.starts_with(TOKEN_PREFIX) {
-            "a token was given in place of a file name; use --token or CLUSTER_TOKEN".to_owned()
+            TokenError::TokenAsPath
         } else {
-            format!("cannot read the token file {path:?}: {cause}")
+            TokenError::Unreadable(path.into(), cause)
         });
     }
 
     let is_complete = bytes.len() <= MAX_FILE_BYTES;
     let bytes = text::to_utf8(bytes);
-    text::check_start(&bytes).map_err(|cause| format!("the token file {path:?}: {cause}"))?;
+    text::check_start(&bytes).map_err(|cause| TokenError::Encoding(path.into(), cause))?;
 
     let token = bytes.trim_ascii();
     if !is_complete || token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
-        return Err(format!(
-            "the token file {path:?} must hold one token and nothing else"
-        ));
+        return Err(TokenError::NotOneToken(path.into()));
     }
 
     Ok(String::from_utf8_lossy(token).into_owned())

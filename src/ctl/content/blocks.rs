@@ -140,7 +140,7 @@ async fn open(response: Items<Bytes>) -> client::Result<Sections<'static>> {
     let pieces = pieces.map_err(|error: client::Error| api::Error::internal(error.message));
 
     let mut sections = Sections::new(pieces.boxed(), MAX_SECTION_BYTES);
-    sections.roots().await.map_err(broken)?;
+    sections.roots().await.map_err(client::Error::unanswered)?;
     Ok(sections)
 }
 
@@ -148,28 +148,21 @@ async fn next_block(sections: &mut Sections<'static>) -> client::Result<Block> {
     let section = sections
         .next()
         .await
-        .map_err(broken)?
-        .ok_or_else(|| broken("the response has ended early"))?;
+        .map_err(client::Error::unanswered)?
+        .ok_or_else(|| client::Error::unanswered("the response has ended early"))?;
     car::split(&section)
-        .map_err(broken)?
-        .ok_or_else(|| broken("the peer has sent an inlined block"))
+        .map_err(client::Error::unanswered)?
+        .ok_or_else(|| client::Error::unanswered("the peer has sent an inlined block"))
 }
 
 fn verified(cid: &Cid, block: Bytes) -> client::Result<Bytes> {
     match ipld::hash::verify(cid, &block) {
         Ok(()) => Ok(block),
-        Err(Some(_)) => Err(broken(format!(
+        Err(Some(_)) => Err(client::Error::unanswered(format!(
             "the peer has sent a block that does not match its CID {cid}"
         ))),
-        Err(None) => Err(broken(format!(
+        Err(None) => Err(client::Error::unanswered(format!(
             "block {cid} has a hash function that cannot be checked; use \"cat\""
         ))),
-    }
-}
-
-fn broken(cause: impl ToString) -> client::Error {
-    client::Error {
-        code: 0,
-        message: cause.to_string(),
     }
 }

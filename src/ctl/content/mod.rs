@@ -11,6 +11,9 @@ pub(super) mod tree;
 
 use std::ffi::OsStr;
 
+use args::declare::command;
+use args::exit;
+use args::table::{Argument, Command, Flag};
 use cluster_client as client;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_size;
@@ -28,9 +31,6 @@ use super::output::{Failure, Output};
 use super::pinset::{file_info, owners};
 use super::request::Request;
 use crate::answer::{Cell, Rows};
-use args::declare::command;
-use args::exit;
-use args::table::{Argument, Command, Flag};
 
 pub(super) fn ls_command() -> Command {
     command(
@@ -196,7 +196,8 @@ pub(super) async fn locate(
 /// code.
 fn local_failure(doing: &str, error: &client::Error, advice: &str) -> Failure {
     let code = if error.code == 0 { 1 } else { 2 };
-    Failure::Line(exit::Failure::new(doing, format!("{error}{advice}")).with_code(code))
+    let line = exit::Failure::new(doing, format!("{error}{advice}")).with_code(code);
+    Failure::CallAsLine(line, error.kind.clone())
 }
 
 impl Text for ContentEntry {

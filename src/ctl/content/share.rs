@@ -1,5 +1,7 @@
-//! The `share` command, which creates a link to one file or directory.
+//! The `share` command, which gives one file or directory a public URL.
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag};
 use cluster_types::go::time::Time;
 use cluster_types::{CreatedShare, ShareRequest, parse_cid, parse_lifetime, text};
 
@@ -9,8 +11,6 @@ use crate::lookup::names;
 use crate::output::format::{Lines, Text};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Argument, Command, Flag};
 
 pub(crate) fn share_command() -> Command {
     command(

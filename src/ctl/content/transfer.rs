@@ -91,10 +91,7 @@ impl<'a> Transfer<'a> {
 /// Returns the next bytes of a response. Every failure, and a long silence, counts as a broken
 /// connection.
 pub(super) async fn next_piece(response: &mut Items<Bytes>) -> client::Result<Option<Bytes>> {
-    let broken = |cause: String| client::Error {
-        code: 0,
-        message: format!("the transfer broke: {cause}"),
-    };
+    let broken = |cause: String| client::Error::unanswered(format!("the transfer broke: {cause}"));
     let piece = timeout(IDLE_TIMEOUT, response.try_next()).await;
     piece
         .map_err(|_| broken(format!("no data for {IDLE_TIMEOUT:?}")))?

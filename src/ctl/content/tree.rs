@@ -180,6 +180,5 @@ impl<F: Fn(&ContentEntry) -> bool + Send> Walk<F> {
 }
 
 fn too_large(excess: &str) -> client::Error {
-    let message = format!("there are {excess}; choose a subdirectory");
-    client::Error { code: 400, message }
+    client::Error::refusal(400, format!("there are {excess}; choose a subdirectory"))
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag};
 use cluster_types::{Cid, FileKind, FolderChange, FolderRequest, parse_cid};
 
 use super::path::Place;
@@ -12,8 +14,6 @@ use crate::content;
 use crate::lookup::names;
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Argument, Command, Flag};
 
 pub(crate) fn mkdir_command() -> Command {
     command(

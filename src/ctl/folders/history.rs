@@ -2,6 +2,8 @@
 
 use std::ffi::OsStr;
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag};
 use cluster_types::go::time::Time;
 use cluster_types::values::format_size;
 use cluster_types::{ContentPath, FolderMoment, PathVersion};
@@ -12,8 +14,6 @@ use crate::answer::{Cell, Rows};
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
-use args::declare::command;
-use args::table::{Argument, Command, Flag};
 
 pub(crate) fn versions_command() -> Command {
     command(

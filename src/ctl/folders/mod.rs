@@ -20,20 +20,20 @@ use cluster_types::{ChangedFolder, NameVersion};
 
 use super::output::{Failure, Output};
 
-/// Prints the version that a change has made, and what has become of links.
+/// Prints the version that a change has made, and what has become of shares.
 pub(super) fn report(changed: &ChangedFolder, output: &mut Output<'_>) -> Result<(), Failure> {
     let NameVersion {
         name, version, cid, ..
     } = &changed.version;
     output.record(changed, &format!("{name} | Version {version} | {cid}"))?;
 
-    for link in &changed.ended_links {
-        output.note(&format!("The link {link} has ended."));
+    for share in &changed.ended_links {
+        output.note(&format!("The link {share} has ended."));
     }
-    for link in &changed.remaining_links {
+    for share in &changed.remaining_links {
         output.note(&format!(
-            "Warning: the link {link} still shows what was removed. To end it, run \"token revoke \
-             {link}\"."
+            "Warning: the link {share} still shows what was removed. To end it, run \"token revoke \
+             {share}\"."
         ));
     }
     Ok(())

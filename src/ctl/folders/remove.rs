@@ -2,6 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 
+use args::table::{Flag, Run};
 use cluster_client::RestClient;
 use cluster_types::FolderChange;
 
@@ -12,7 +13,6 @@ use crate::lookup::names::{self, Lookup};
 use crate::lookup::ownership;
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::table::{Flag, Run};
 
 /// Declares the flags that `rm` has for folders.
 pub(crate) fn flags() -> Vec<Flag> {

@@ -7,7 +7,7 @@ use cluster_types::{Cid, Claim, FilePin, FolderHold, VersionClaim};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 /// Keeps the latest version of each folder, under the folder's name. Leaves out the pins that only
-/// hold its history or the content of a link.
+/// hold its history or the content of a share.
 pub(crate) fn one_for_each_folder(client: &RestClient, files: Items<FilePin>) -> Items<FilePin> {
     let rows = Rows {
         client: client.clone(),

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 
+use args::table::{Flag, Values};
 use cluster_client::{self as client, RestClient};
 use cluster_types::{ContentEntry, ContentPath, FileKind, Pin, PinQuery, PinTypes};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
@@ -12,7 +13,6 @@ use crate::lookup::find::{Wanted, comparable};
 use crate::lookup::{labels, names};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::table::{Flag, Values};
 
 /// Declares the flags with which `find` looks inside directories.
 pub(crate) fn flags() -> Vec<Flag> {
@@ -91,7 +91,7 @@ pub(crate) async fn find(
     output.stream(Box::pin(found)).await?;
 
     if let Some(error) = unread.pop() {
-        return Err(Failure::new("searching every directory", error));
+        return Err(Failure::during("searching every directory", error));
     }
     if !output.has_items() && output.is_for_person() {
         output.note("Nothing matches.");

@@ -51,10 +51,7 @@ impl Content {
             ..AddParams::default()
         }
         .to_query();
-        let failed = |message| client::Error {
-            code: SOURCE_FAILED,
-            message,
-        };
+        let failed = |message: String| client::Error::refusal(SOURCE_FAILED, message);
 
         let mut n_downloads = 0;
         loop {

@@ -89,7 +89,7 @@ impl Words {
 }
 
 /// A field with a single value.
-#[derive(Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Field {
     /// The heading of a column, or the keys that lead to a JSON value, joined by dots.
     pub(super) path: String,

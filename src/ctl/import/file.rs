@@ -12,7 +12,7 @@ use cluster_types::{Cid, PinMode};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use super::labels::{Fault, Labels, Verdict};
-use super::listing::{Entry, Listing};
+use super::listing::{Entry, Listing, TooManyPins};
 use super::progress::Progress;
 use super::saved::{self, SavedPins};
 use super::{json, lines, scan};
@@ -122,7 +122,8 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
 
     for (number, line) in (1_usize..).zip(text.lines()) {
         let is_comment = (!is_json || line.starts_with('#')) && lines::is_comment(line);
-        account_line(number, line, is_comment, &mut labels, listing)?;
+        account_line(number, line, is_comment, &mut labels, listing)
+            .map_err(|full| full.to_string())?;
     }
 
     // JSON can be cut after its last line, and can spell a CID with escape sequences.
@@ -131,7 +132,7 @@ fn parse(bytes: Vec<u8>, listing: &mut Listing, note: &mut dyn FnMut(&str)) -> R
     }
     for cid in labels.by_cid.keys() {
         if !listing.knows(cid) {
-            account(*cid, Position::Plain, &labels, listing)?;
+            account(*cid, Position::Plain, &labels, listing).map_err(|full| full.to_string())?;
         }
     }
 
@@ -211,7 +212,7 @@ fn account_line(
     is_comment: bool,
     labels: &mut Labels,
     listing: &mut Listing,
-) -> Result<(), String> {
+) -> Result<(), TooManyPins> {
     let fault = labels.bad_lines.remove(&number);
     let is_reported =
         |text: &str| is_comment || fault.as_ref().is_some_and(|fault| fault.quotes(text));
@@ -276,7 +277,7 @@ fn account(
     position: Position,
     labels: &Labels,
     listing: &mut Listing,
-) -> Result<(), String> {
+) -> Result<(), TooManyPins> {
     let label = labels.by_cid.get(&cid);
     let entry = Entry {
         cid,

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::listing::{Entry, Listing, origins};
 use super::progress::Progress;
-use super::remote::Remote;
+use super::remote::{Remote, SourceError};
 use crate::render::view::excerpt;
 
 const API: &str = "/api/v0";
@@ -79,7 +79,7 @@ pub(super) async fn read(
     wants_mfs: bool,
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
-) -> Result<(), String> {
+) -> Result<(), SourceError> {
     let identity = remote
         .json::<Identity>(Method::POST, remote.url(API, "/id"), progress)
         .await;
@@ -101,9 +101,7 @@ pub(super) async fn read(
         let Pins { keys, others } = remote.json::<Pins>(Method::POST, url, progress).await?;
         if keys.is_none() && !others.is_empty() {
             let fields = excerpt(&format!("{:?}", others.keys()), 120);
-            return Err(format!(
-                "the response to pin/ls is not a list of pins; it has the fields {fields}"
-            ));
+            return Err(SourceError::NoPinList { fields });
         }
 
         for (text, key) in keys.unwrap_or_default() {
@@ -117,7 +115,7 @@ pub(super) async fn read(
                     origins: origins.clone(),
                     ..Entry::default()
                 })?,
-                Err(cause) => listing.reject(&text, cause),
+                Err(cause) => listing.reject(&text, cause.to_string()),
             }
         }
     }
@@ -136,7 +134,7 @@ async fn read_replicated_mfs(
     origins: &[Multiaddr],
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
-) -> Result<(), String> {
+) -> Result<(), SourceError> {
     let mut url = remote.url(API, "/pin/ls");
     url.set_query(Some(&format!(
         "type=recursive&name={REPLICATED_MFS}&cluster-status=true"
@@ -160,7 +158,7 @@ async fn read_replicated_mfs(
                 origins: origins.to_vec(),
                 ..Entry::default()
             })?,
-            Err(cause) => listing.reject(&text, cause),
+            Err(cause) => listing.reject(&text, cause.to_string()),
         }
     }
     Ok(())
@@ -172,7 +170,7 @@ async fn read_mfs(
     origins: Vec<Multiaddr>,
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
-) -> Result<(), String> {
+) -> Result<(), SourceError> {
     let mut url = remote.url(API, "/files/stat");
     url.set_query(Some("arg=/"));
     let root = match remote.json::<Stat>(Method::POST, url, progress).await {
@@ -181,7 +179,7 @@ async fn read_mfs(
             return Ok(());
         }
         Err(error) => Err(error.message),
-        Ok(stat) => parse_cid(&stat.hash),
+        Ok(stat) => parse_cid(&stat.hash).map_err(|cause| cause.to_string()),
     };
 
     match root {

@@ -15,6 +15,11 @@ const MAX_ENTRIES: usize = 5_000_000;
 /// Maximum number of origins of a pin. A peer connects to no more than these.
 const MAX_ORIGINS: usize = 10;
 
+/// The source has more than a [`Listing`] holds.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("one import takes at most {MAX_ENTRIES} pins; split the list into files")]
+pub(super) struct TooManyPins;
+
 /// Why a request that a pinning service could not fulfil is skipped.
 pub(super) const FAILED: &str = "the request had failed at the source";
 
@@ -89,7 +94,7 @@ pub(super) struct Account {
 impl Listing {
     /// Adds a pin. If the CID is listed again, the first name and the first value of each metadata
     /// key are kept.
-    pub(super) fn add(&mut self, entry: Entry) -> Result<(), String> {
+    pub(super) fn add(&mut self, entry: Entry) -> Result<(), TooManyPins> {
         if let Some(first) = self
             .positions
             .get(&entry.cid)
@@ -158,13 +163,11 @@ impl Listing {
     }
 
     /// Fails if no further entry fits.
-    pub(super) fn check_space(&self) -> Result<(), String> {
+    pub(super) fn check_space(&self) -> Result<(), TooManyPins> {
         if self.entries.len() + self.rejected.len() + self.left_out.len() < MAX_ENTRIES {
             Ok(())
         } else {
-            Err(format!(
-                "one import takes at most {MAX_ENTRIES} pins; split the list into files"
-            ))
+            Err(TooManyPins)
         }
     }
 

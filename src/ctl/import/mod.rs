@@ -35,6 +35,9 @@ mod submit;
 mod tests;
 mod unlisted;
 
+use args::declare::command;
+use args::exit;
+use args::table::{Argument, Command, Flag};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::{PinOptions, parse_multiaddr};
 use serde::Serialize;
@@ -49,9 +52,6 @@ use super::lookup::peer_names;
 use super::output::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use super::request::Request;
-use args::declare::command;
-use args::exit;
-use args::table::{Argument, Command, Flag};
 
 /// Exit code if pins did not arrive. `audit` uses the same code for missing replicas.
 const INCOMPLETE: u8 = 4;
@@ -419,7 +419,8 @@ async fn read(
         _ if has_cars => {
             let (index, roots) = cars::read(request.args, listing, progress).await?;
             *content = Some(Content::Cars(index.into()));
-            return roots.into_iter().try_for_each(|root| listing.add(root));
+            let added = roots.into_iter().try_for_each(|root| listing.add(root));
+            return added.map_err(|full| full.to_string());
         }
         _ => return file::read(&request.args[0], listing, progress).await,
     };
@@ -433,16 +434,17 @@ async fn read(
             .unwrap_or_default()
             .trim()
             .to_owned(),
-        path => tokens::read_file(path)?,
+        path => tokens::read_file(path).map_err(|error| error.to_string())?,
     };
     let remote = Remote::new(&url, token)?;
 
     progress.start("Listed", 0);
-    if is_kubo {
-        kubo::read(&remote, !flags.bool("no-mfs"), listing, progress).await?;
+    let listed = if is_kubo {
+        kubo::read(&remote, !flags.bool("no-mfs"), listing, progress).await
     } else {
-        service::read(&remote, listing, progress).await?;
-    }
+        service::read(&remote, listing, progress).await
+    };
+    listed.map_err(|error| error.to_string())?;
 
     if let Some(doubt) = remote.pinset_state().doubt() {
         let reason = format!("the source peer {doubt}; import from another peer of its cluster");

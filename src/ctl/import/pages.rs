@@ -14,6 +14,36 @@ use super::sign::{self, Sign};
 const ADD_PAGES: &str = "put all of its pages into one file";
 const ADD_PAGES_OR_REMOVE: &str = "add the other pages, or remove that field if there are none";
 
+/// Why the pages of an export do not add up. A field is the one that shows it.
+#[derive(Debug, thiserror::Error)]
+enum Gap<'a> {
+    #[error("page {number} repeats page {first}; put each page into the file once")]
+    RepeatedPage { number: usize, first: usize },
+    #[error("the records from number {0} on repeat earlier ones; put each page into the file once")]
+    RepeatedRecords(usize),
+    #[error("{0}, but the number of distinct records is {1}; {ADD_PAGES}")]
+    TooFewRecords(&'a Field, u64),
+    #[error("page {0} is missing; {ADD_PAGES}")]
+    MissingPage(u64),
+    #[error("{0}, but the number of pages is {1}; {ADD_PAGES}")]
+    TooFewPages(&'a Field, u64),
+    #[error("{0}, but records before it are missing; {ADD_PAGES}")]
+    EarlierRecords(&'a Field),
+    #[error("{0}, but the page before it is missing; {ADD_PAGES}")]
+    EarlierPage(&'a Field),
+    #[error("{0} on its last page; append the further pages, up to one that names no other")]
+    NextPage(&'a Field),
+    #[error("{0} on its last page, which may mean that more follow; {ADD_PAGES_OR_REMOVE}")]
+    PossibleNextPage(&'a Field),
+    #[error("{0}, and its last page is full; append the next page, even if that is empty")]
+    FullLastPage(&'a Field),
+    #[error(
+        "{0}, which may be a total, but the number of distinct records is {1}; \
+         {ADD_PAGES_OR_REMOVE}"
+    )]
+    PossibleTotal(&'a Field, u64),
+}
+
 /// What tells a record from the others.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Identity {
@@ -191,7 +221,7 @@ impl Pages {
         self.pages.iter().filter_map(move |page| page.number(kind))
     }
 
-    fn check(&self, n_records: u64) -> Result<(), String> {
+    fn check(&self, n_records: u64) -> Result<(), Gap<'_>> {
         self.check_repeated_pages()?;
         self.check_totals()?;
         self.check_page_numbers()?;
@@ -218,14 +248,12 @@ impl Pages {
         Ok(())
     }
 
-    fn check_repeated_pages(&self) -> Result<(), String> {
+    fn check_repeated_pages(&self) -> Result<(), Gap<'_>> {
         let mut seen = HashMap::new();
         let filled = self.pages.iter().filter(|page| !page.records.is_empty());
         for (number, page) in (1_usize..).zip(filled) {
             if let Some(first) = seen.insert(&page.records, number) {
-                return Err(format!(
-                    "page {number} repeats page {first}; put each page into the file once"
-                ));
+                return Err(Gap::RepeatedPage { number, first });
             }
         }
         Ok(())
@@ -233,22 +261,19 @@ impl Pages {
 
     /// Finds a repeated page among records that were merged into one list. A single repeated
     /// record is the overlap of two pages.
-    fn check_repeated_records(&self) -> Result<(), String> {
+    fn check_repeated_records(&self) -> Result<(), Gap<'_>> {
         for page in &self.pages {
             let mut seen = HashSet::new();
             for (number, pair) in (1_usize..).zip(page.records.windows(2)) {
                 if pair.iter().all(|record| record.has_id) && !seen.insert(pair) {
-                    return Err(format!(
-                        "the records from number {number} on repeat earlier ones; put each page \
-                         into the file once"
-                    ));
+                    return Err(Gap::RepeatedRecords(number));
                 }
             }
         }
         Ok(())
     }
 
-    fn check_totals(&self) -> Result<(), String> {
+    fn check_totals(&self) -> Result<(), Gap<'_>> {
         let mut records: HashSet<&Identity> = HashSet::new();
         let mut highest: Option<(u64, &Field)> = None;
         for page in &self.pages {
@@ -268,18 +293,16 @@ impl Pages {
 
         let n_records = records.len() as u64;
         match highest {
-            Some((total, field)) if total > n_records => Err(format!(
-                "{field}, but the number of distinct records is {n_records}; {ADD_PAGES}"
-            )),
+            Some((total, field)) if total > n_records => Err(Gap::TooFewRecords(field, n_records)),
             _ => Ok(()),
         }
     }
 
-    fn check_page_numbers(&self) -> Result<(), String> {
+    fn check_page_numbers(&self) -> Result<(), Gap<'_>> {
         let numbers: BTreeSet<u64> = self.numbers(Sign::PageNumber).map(|(n, _)| n).collect();
         let first = u64::from(!numbers.contains(&0));
         if let Some((missing, _)) = (first..).zip(&numbers).find(|(wanted, n)| wanted != *n) {
-            return Err(format!("page {missing} is missing; {ADD_PAGES}"));
+            return Err(Gap::MissingPage(missing));
         }
 
         let Some((count, field)) = self.numbers(Sign::PageCount).max_by_key(|(n, _)| *n) else {
@@ -291,14 +314,12 @@ impl Pages {
             .filter(|page| !page.records.is_empty())
             .count() as u64;
         if n_filled < count {
-            return Err(format!(
-                "{field}, but the number of pages is {n_filled}; {ADD_PAGES}"
-            ));
+            return Err(Gap::TooFewPages(field, n_filled));
         }
         Ok(())
     }
 
-    fn check_offsets(&self) -> Result<(), String> {
+    fn check_offsets(&self) -> Result<(), Gap<'_>> {
         let mut ranges = Vec::new();
         for page in self.pages.iter().filter(|page| !page.records.is_empty()) {
             let (offset, field) = page.number(Sign::Offset).unzip();
@@ -312,9 +333,7 @@ impl Pages {
             if let Some(field) = field
                 && offset > end.max(u64::from(heading(field.key()) != "offset"))
             {
-                return Err(format!(
-                    "{field}, but records before it are missing; {ADD_PAGES}"
-                ));
+                return Err(Gap::EarlierRecords(field));
             }
             end = end.max(offset + len);
         }
@@ -322,12 +341,7 @@ impl Pages {
     }
 
     /// Checks that the file has the pages to which others point back.
-    fn check_links(&self) -> Result<(), String> {
-        let missing = |field| {
-            Err(format!(
-                "{field}, but the page before it is missing; {ADD_PAGES}"
-            ))
-        };
+    fn check_links(&self) -> Result<(), Gap<'_>> {
         if let Some(field) = self
             .pages
             .first()
@@ -337,7 +351,7 @@ impl Pages {
                 .iter()
                 .all(|page| page.field(Sign::Previous(false)).is_none())
         {
-            return missing(field);
+            return Err(Gap::EarlierPage(field));
         }
 
         // Beside `next_cursor`, the field `cursor` repeats what the page before has named.
@@ -354,14 +368,14 @@ impl Pages {
                 && heading(next.key()) == format!("next{}", heading(own.key()))
                 && !named.contains(own.text.as_str())
             {
-                return missing(own);
+                return Err(Gap::EarlierPage(own));
             }
         }
         Ok(())
     }
 
     /// Checks that the last page does not announce another one.
-    fn check_next_page(&self, is_proven: bool) -> Result<(), String> {
+    fn check_next_page(&self, is_proven: bool) -> Result<(), Gap<'_>> {
         let Some(last) = self.pages.last().filter(|page| !page.is_last()) else {
             return Ok(());
         };
@@ -372,15 +386,13 @@ impl Pages {
 
         let next = last.field(Sign::Next(true)).filter(|_| !is_proven);
         match last.field(Sign::More(true)).or(next) {
-            Some(field) => Err(format!(
-                "{field} on its last page; append the further pages, up to one that names no other"
-            )),
+            Some(field) => Err(Gap::NextPage(field)),
             None => Ok(()),
         }
     }
 
     /// Checks that nothing on the last page may point to another one.
-    fn check_open_end(&self) -> Result<(), String> {
+    fn check_open_end(&self) -> Result<(), Gap<'_>> {
         let Some(last) = self.pages.last().filter(|page| !page.is_last()) else {
             return Ok(());
         };
@@ -389,27 +401,22 @@ impl Pages {
             .field(Sign::Cursor(true))
             .or(last.field(Sign::UnknownValue))
         {
-            return Err(format!(
-                "{field} on its last page, which may mean that more follow; {ADD_PAGES_OR_REMOVE}"
-            ));
+            return Err(Gap::PossibleNextPage(field));
         }
         match last.number(Sign::PageSize) {
-            Some((size, field)) if size > 0 && size == last.records.len() as u64 => Err(format!(
-                "{field}, and its last page is full; append the next page, even if that is empty"
-            )),
+            Some((size, field)) if size > 0 && size == last.records.len() as u64 => {
+                Err(Gap::FullLastPage(field))
+            }
             _ => Ok(()),
         }
     }
 
-    fn check_unknown_numbers(&self, n_records: u64) -> Result<(), String> {
+    fn check_unknown_numbers(&self, n_records: u64) -> Result<(), Gap<'_>> {
         match self
             .numbers(Sign::UnknownNumber)
             .find(|(n, _)| *n > n_records)
         {
-            Some((_, field)) => Err(format!(
-                "{field}, which may be a total, but the number of distinct records is \
-                 {n_records}; {ADD_PAGES_OR_REMOVE}"
-            )),
+            Some((_, field)) => Err(Gap::PossibleTotal(field, n_records)),
             None => Ok(()),
         }
     }

@@ -1,6 +1,7 @@
 //! HTTP requests to the source of an import, with retries and rate limits. No error contains the
 //! credentials.
 
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use cluster_types::backoff::Policy;
@@ -13,6 +14,7 @@ use reqwest::{Client, Method, Response, Url};
 use serde::de::DeserializeOwned;
 
 use super::TOKEN_VARIABLE;
+use super::listing::TooManyPins;
 use super::progress::Progress;
 use crate::render::view::excerpt;
 use crate::web;
@@ -37,7 +39,28 @@ const BACKOFF: Policy = Policy::new(Duration::from_millis(500), Duration::from_s
 /// The longest `Retry-After` that is waited for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
+const EXPORT: &str = "export the list from the service, and import that file";
+
+/// Why a pinning service or a Kubo daemon has not listed all of its pins.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum SourceError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    TooManyPins(#[from] TooManyPins),
+    #[error("the response to pin/ls is not a list of pins; it has the fields {fields}")]
+    NoPinList { fields: String },
+    #[error("the service counts {total} pins, but its pages have only {n_listed}; {EXPORT}")]
+    BelowTotal { total: usize, n_listed: usize },
+    #[error(
+        "the service states no total, and may have more pins than the {n_listed} that its pages \
+         reach; {EXPORT}"
+    )]
+    NoTotal { n_listed: usize },
+}
+
 /// A failed request.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) struct RequestError {
     /// The HTTP status, or 0 if there was no usable response.
     pub(super) status: u16,
@@ -51,16 +74,16 @@ impl RequestError {
     }
 }
 
-impl From<RequestError> for String {
-    fn from(RequestError { status, message }: RequestError) -> Self {
-        match status {
-            401 | 403 => {
-                format!(
-                    "{message}; give a valid token with --source-token-file or {TOKEN_VARIABLE}"
-                )
-            }
-            _ => message,
+impl fmt::Display for RequestError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        if matches!(self.status, 401 | 403) {
+            write!(
+                f,
+                "; give a valid token with --source-token-file or {TOKEN_VARIABLE}"
+            )?;
         }
+        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@ use cluster_types::backup::{MAGIC, Verifier, file_names_in};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Pin, PinType, expires};
 
-use super::listing::{Entry, Listing};
+use super::listing::{Entry, Listing, TooManyPins};
 
 /// The pins of a file, by their CIDs.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) fn parse(
 ) -> Result<SavedPins, String> {
     let mut pins = HashMap::new();
     let mut add = |pin: Pin| {
-        list(&pin, listing)?;
+        list(&pin, listing).map_err(|full| full.to_string())?;
         match pins.insert(pin.cid, pin) {
             Some(first) => Err(format!(
                 "it repeats {}; restore one export at a time",
@@ -104,7 +104,7 @@ fn whole(parsed: serde_json::Result<Pin>) -> Result<Pin, String> {
     Ok(pin)
 }
 
-fn list(pin: &Pin, listing: &mut Listing) -> Result<(), String> {
+fn list(pin: &Pin, listing: &mut Listing) -> Result<(), TooManyPins> {
     let entry = Entry {
         cid: pin.cid,
         name: pin.options.name.clone(),

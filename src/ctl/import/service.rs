@@ -19,9 +19,9 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::listing::{Entry, FAILED, Listing, origins};
+use super::listing::{Entry, FAILED, Listing, TooManyPins, origins};
 use super::progress::Progress;
-use super::remote::{Remote, RequestError};
+use super::remote::{Remote, RequestError, SourceError};
 use super::{scan, unlisted};
 use crate::upload::add::DAG_CBOR;
 
@@ -109,7 +109,7 @@ pub(super) async fn read(
     remote: &Remote,
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
-) -> Result<(), String> {
+) -> Result<(), SourceError> {
     let mut pager = Pager {
         remote,
         listing,
@@ -152,7 +152,7 @@ fn precision(times: &[Time]) -> Duration {
 
 impl Pager<'_, '_, '_> {
     /// Makes one pass over the pins with these statuses. Fails if it may have missed some.
-    async fn list(&mut self, statuses: &'static str) -> Result<(), String> {
+    async fn list(&mut self, statuses: &'static str) -> Result<(), SourceError> {
         self.statuses = statuses;
         self.n_listed = 0;
         self.uncounted_page_len = None;
@@ -176,7 +176,7 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Returns whether the first page of one status has pins that no pass has listed.
-    async fn has_unlisted(&mut self, status: &str) -> Result<bool, String> {
+    async fn has_unlisted(&mut self, status: &str) -> Result<bool, SourceError> {
         let n_seen = self.seen.len();
         match self.fetch(status, self.limit, &[]).await {
             Err(error) if !error.is_refusal() => Err(error.into()),
@@ -185,7 +185,11 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Lists the pins that paging has missed, and fails if they are still fewer than `total`.
-    async fn complete_to_total(&mut self, mut total: usize, has_gap: bool) -> Result<(), String> {
+    async fn complete_to_total(
+        &mut self,
+        mut total: usize,
+        has_gap: bool,
+    ) -> Result<(), SourceError> {
         let mut n_listed = self.n_listed;
         if n_listed < total {
             // The count is read again, because pins may have been removed meanwhile.
@@ -199,16 +203,13 @@ impl Pager<'_, '_, '_> {
         }
 
         if n_listed < total {
-            return Err(format!(
-                "the service counts {total} pins, but its pages have only {n_listed}; export the list \
-                 from the service, and import that file"
-            ));
+            return Err(SourceError::BelowTotal { total, n_listed });
         }
         Ok(())
     }
 
     /// Lists the pins that paging has missed, and fails if a page of `page_len` may still hide some.
-    async fn complete_without_total(&mut self, page_len: usize) -> Result<(), String> {
+    async fn complete_without_total(&mut self, page_len: usize) -> Result<(), SourceError> {
         self.uncounted_page_len = Some(page_len);
         if self.list_by_ranges().await? {
             return Ok(());
@@ -221,15 +222,13 @@ impl Pager<'_, '_, '_> {
             return Ok(());
         }
 
-        Err(format!(
-            "the service states no total, and may have more pins than the {} that its pages \
-             reach; export the list from the service, and import that file",
-            self.seen.len()
-        ))
+        Err(SourceError::NoTotal {
+            n_listed: self.seen.len(),
+        })
     }
 
     /// Splits the times into ranges that do not fill a page. Returns whether that was possible.
-    async fn list_by_ranges(&mut self) -> Result<bool, String> {
+    async fn list_by_ranges(&mut self) -> Result<bool, SourceError> {
         let mut ranges: Vec<(Option<Time>, Option<Time>)> = vec![(None, None)];
         let mut n_splits = 0;
 
@@ -259,7 +258,7 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Lists the pins of one time. Returns whether the service has returned all of them.
-    async fn list_tied(&mut self, time: Time, tick: Duration) -> Result<bool, String> {
+    async fn list_tied(&mut self, time: Time, tick: Duration) -> Result<bool, SourceError> {
         let bounds = [
             ("after", time.add(Duration(-tick.0))),
             ("before", time.add(tick)),
@@ -269,7 +268,7 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Fetches the first page, with the largest limit that the service accepts.
-    async fn first_page(&mut self) -> Result<Extent, String> {
+    async fn first_page(&mut self) -> Result<Extent, SourceError> {
         let mut smaller = LIMITS.iter().skip(1);
         loop {
             let result = self.fetch(self.statuses, self.limit, &[]).await;
@@ -282,7 +281,7 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Returns whether the first page may be full, although it has as many pins as it counts.
-    async fn may_count_only_page(&mut self, first: &Extent) -> Result<bool, String> {
+    async fn may_count_only_page(&mut self, first: &Extent) -> Result<bool, SourceError> {
         if first.count > first.n_results || first.n_results < 2 {
             return Ok(false);
         }
@@ -296,7 +295,7 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Lists the pages after `page`. Returns whether they may have skipped pins.
-    async fn later_pages(&mut self, mut page: Extent) -> Result<bool, String> {
+    async fn later_pages(&mut self, mut page: Extent) -> Result<bool, SourceError> {
         let mut has_gap = false;
         loop {
             let Some(oldest) = page.oldest else {
@@ -327,7 +326,7 @@ impl Pager<'_, '_, '_> {
 
     /// Lists as many of the pins within `times` as the service returns without paging. Returns
     /// their count, and whether it has returned all of them.
-    async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<(usize, bool), String> {
+    async fn list_at_once(&mut self, times: &[(&str, Time)]) -> Result<(usize, bool), SourceError> {
         let page = self.fetch(self.statuses, self.limit, times).await?;
         if page.is_whole {
             return Ok((page.count, true));
@@ -377,8 +376,10 @@ impl Pager<'_, '_, '_> {
         let n_results = results.len();
         let oldest = created.first().copied();
         for result in results {
-            self.add(result)
-                .map_err(|message| RequestError { status: 0, message })?;
+            self.add(result).map_err(|full| RequestError {
+                status: 0,
+                message: full.to_string(),
+            })?;
         }
         self.progress.set(self.n_listed);
 
@@ -396,7 +397,7 @@ impl Pager<'_, '_, '_> {
     }
 
     /// Lists, skips or rejects the pin of a request, unless an earlier page had that request.
-    fn add(&mut self, request: PinStatus) -> Result<(), String> {
+    fn add(&mut self, request: PinStatus) -> Result<(), TooManyPins> {
         self.is_cluster |= request.is_of_cluster();
         let was_never_stored = request.was_never_stored();
         let PinStatus {

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use super::listing::Listing;
 use super::progress::Progress;
-use super::remote::Remote;
+use super::remote::{Remote, SourceError};
 use crate::output::Output;
 use crate::tests::{ctl, serve};
 
@@ -73,7 +73,7 @@ async fn list(
     n_pins: usize,
     n_tied: usize,
     tick_nanos: i64,
-) -> (usize, Result<(), String>) {
+) -> (usize, Result<(), SourceError>) {
     let created = move |n: usize| {
         Time::from_unix_nanos(1_700_000_000_000_000_000 - (n / n_tied) as i64 * tick_nanos)
     };
@@ -148,6 +148,7 @@ async fn pins_that_paging_cannot_reach_are_an_error() {
     assert!(
         result
             .unwrap_err()
+            .to_string()
             .starts_with("the service counts 320 pins, but its pages have only 270")
     );
 }
@@ -157,7 +158,7 @@ async fn list_faulty(
     faults: [&'static str; 2],
     n_pins: usize,
     page_len: usize,
-) -> (usize, Result<(), String>) {
+) -> (usize, Result<(), SourceError>) {
     let has = move |fault: &'static str| faults.contains(&fault);
     let n_tied = if has("long ties") { 30 } else { 2 };
     let created = move |n: usize| Time::from_unix(1_700_000_000 + (n / n_tied) as i64, 0);
@@ -278,6 +279,7 @@ async fn changes_at_the_source_do_not_hide_unreachable_pins() {
         assert!(
             result
                 .unwrap_err()
+                .to_string()
                 .starts_with("the service counts 16 pins, but its pages have only 15")
         );
     }
@@ -313,7 +315,8 @@ async fn service_is_copied_after_its_rate_limit_and_the_token_stays_secret() {
     let remote = Remote::new(&url, "s3cret".into()).unwrap();
     let refusal = super::service::read(&remote, &mut listing, &mut Progress::new(&mut output))
         .await
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
     assert!(
         refusal.contains("401 Unauthorized: Bearer ***") && !refusal.contains("s3cret"),
         "{refusal}"
@@ -587,10 +590,12 @@ async fn url_that_is_no_pinning_service_suggests_the_kubo_flag() {
     let mut progress = Progress::new(&mut output);
     let as_service = super::service::read(&remote, &mut listing, &mut progress)
         .await
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
     let as_kubo = super::kubo::read(&remote, true, &mut listing, &mut progress)
         .await
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
     assert!(
         as_service.contains("--kubo") && !as_kubo.contains("--kubo"),
         "{as_service}\n{as_kubo}"

@@ -8,7 +8,7 @@ use reqwest::StatusCode;
 
 use super::listing::Listing;
 use super::progress::Progress;
-use super::remote::Remote;
+use super::remote::{Remote, RequestError};
 
 const JSON: &str = "application/json";
 
@@ -29,7 +29,7 @@ pub(super) async fn report(
     remote: &Remote,
     listing: &mut Listing,
     progress: &mut Progress<'_, '_>,
-) -> Result<(), String> {
+) -> Result<(), RequestError> {
     let mut url = remote.url("/pins", "");
     url.set_query(Some(&format!("limit=1&{COUNT_MFS_ROOTS}=true")));
     let response = remote.get(&url, JSON).await?;

@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::ffi::OsStr;
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag};
 use cluster_types::{FilePin, FileQuery, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use glob::Pattern;
@@ -13,8 +15,6 @@ use crate::output::{Failure, Output};
 use crate::pinset::file_info::all_names;
 use crate::pinset::query;
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Argument, Command, Flag};
 
 /// Declares the `find` command.
 pub(crate) fn declare() -> Command {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
-use cluster_api::ClusterApi;
+use args::table::{Argument, Run};
 use cluster_client::{self as client, RestClient, parse_path};
 use cluster_types::text::enumerate_first;
 use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid};
@@ -14,7 +14,6 @@ use futures::{StreamExt as _, TryStreamExt as _, future};
 use super::labels;
 use crate::escape::quote;
 use crate::output::{Failure, Output};
-use args::table::{Argument, Run};
 
 /// Maximum number of pins that are compared to find the newest of an ambiguous name.
 pub(crate) const MAX_CANDIDATES: usize = 1000;
@@ -308,14 +307,10 @@ async fn is_in_any(client: &RestClient, roots: &[Cid], path: &[u8]) -> bool {
 
 /// Returns the current version of a published name.
 pub(crate) async fn published(client: &RestClient, name: &str) -> Result<Option<Cid>, Failure> {
-    let Ok(names) = ClusterApi::names(client) else {
-        return Ok(None);
-    };
-
-    match names.current(name).await {
+    match client.current_version(name).await {
         // A token with the scope `own` has no published names.
-        Err(cause) if cause.is_unauthorized() => Ok(None),
-        current => current.map_err(|cause| Failure::new(ERROR_CONTEXT, cause)),
+        Err(cause) if matches!(cause.code, 401 | 403) => Ok(None),
+        current => current.map_err(|cause| Failure::during(ERROR_CONTEXT, cause)),
     }
 }
 

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::time::Duration;
 
+use args::table::Run;
 use cluster_client::{self as client, RestClient};
 use cluster_types::values::{PeerError, find_peer, names_in_pings};
 use cluster_types::{Metric, PeerId, parse_peer_id};
 
 use crate::escape::clean;
 use crate::output::{Failure, Output};
-use args::table::Run;
 
 /// Timeout for each request of [`member_names`].
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,11 +3,11 @@
 use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 
-use cluster_client::{TransportFailure, parse_path};
+use args::table::Run;
+use cluster_client::{ErrorKind, TransportFailure, parse_path};
 
 use super::Failure;
 use crate::is_from_go;
-use args::table::Run;
 
 const START_PEER: &str = "No peer responds there. Start one with \"ipfs-cluster-service up\", or choose another with --host.";
 
@@ -24,18 +24,19 @@ pub fn advice(run: &Run, failure: &Failure) -> Option<&'static str> {
     }
 
     match failure {
-        Failure::Call(error) => about_connection(&error.message),
-        Failure::Line(failure) => about_connection(&failure.line).or_else(|| about_arguments(run)),
+        Failure::Call(error) => about_connection(&error.kind),
+        Failure::CallAsLine(_, kind) => about_connection(kind).or_else(|| about_arguments(run)),
+        Failure::Line(_) => about_arguments(run),
         Failure::Gone => None,
     }
 }
 
-fn about_connection(message: &str) -> Option<&'static str> {
-    let TransportFailure::Dial { cause } = TransportFailure::of(message)? else {
+fn about_connection(kind: &ErrorKind) -> Option<&'static str> {
+    let ErrorKind::Transport(TransportFailure::Dial { target, .. }) = kind else {
         return None;
     };
-    let (address, _reason) = cause.split_once(": ")?;
-    let address: SocketAddr = address.parse().ok()?;
+    // Neither advice fits a Unix socket or a name without an address.
+    let address: SocketAddr = target.parse().ok()?;
 
     Some(if address.ip().is_loopback() {
         START_PEER
@@ -63,16 +64,20 @@ fn about_arguments(run: &Run) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use args::table::Parsed;
+
+    use super::*;
 
     #[test]
     fn refused_connection_gets_the_advice_for_its_machine() {
         for (address, expected) in [("127.0.0.1:9094", START_PEER), ("10.0.0.1:9094", OPEN_PORT)] {
-            let message = format!("Get \"/id\": dial tcp {address}: connect: connection refused");
-            assert_eq!(about_connection(&message), Some(expected));
+            let kind = ErrorKind::Transport(TransportFailure::Dial {
+                target: address.into(),
+                reason: "connect: connection refused".into(),
+            });
+            assert_eq!(about_connection(&kind), Some(expected));
         }
-        assert_eq!(about_connection("not found"), None);
+        assert_eq!(about_connection(&ErrorKind::MissingRoute), None);
     }
 
     #[test]

@@ -12,9 +12,10 @@ mod terminal;
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 
+use args::exit;
+use args::table::Run;
 use cluster_api::{is_no_space, split_reason};
-use cluster_client::TransportFailure;
-use cluster_client::{self as client, WaitError};
+use cluster_client::{self as client, ErrorKind, TransportFailure, WaitError};
 use cluster_types::go::json;
 use cluster_types::go::time::Time;
 use cluster_types::text::{multiline, one_line};
@@ -27,8 +28,6 @@ use self::format::{Lines, Text};
 use self::terminal::Terminal;
 use crate::answer::{Answer, Rows, Sink, essence};
 use crate::render::view::{self, Names, View};
-use args::exit;
-use args::table::Run;
 
 /// The reason why a ctl command failed.
 #[derive(Debug)]
@@ -38,6 +37,8 @@ pub enum Failure {
     /// The peer returned an error or did not respond. Only a command of the Go implementation prints
     /// this to standard output.
     Call(client::Error),
+    /// A failed call that is printed like a local error. Its kind decides on the advice.
+    CallAsLine(exit::Failure, ErrorKind),
     /// The consumer of the output has closed it, as with a broken pipe.
     Gone,
 }
@@ -46,6 +47,11 @@ impl Failure {
     /// Creates a local error with the message `error <doing>: <cause>`.
     pub fn new(doing: &str, cause: impl std::fmt::Display) -> Self {
         Self::Line(exit::Failure::new(doing, cause))
+    }
+
+    /// Like [`Self::new`], if the cause is a failed call.
+    pub(crate) fn during(doing: &str, error: client::Error) -> Self {
+        Self::CallAsLine(exit::Failure::new(doing, &error), error.kind)
     }
 }
 
@@ -58,11 +64,12 @@ impl From<client::Error> for Failure {
 impl From<WaitError> for Failure {
     fn from(error: WaitError) -> Self {
         let failure = exit::Failure::new("waiting for pin status", &error);
-        Self::Line(match error {
+        match error {
             // Exit code 62 is `ETIME`. Go: `main.go:99`.
-            WaitError::DeadlineExceeded => failure.with_code(62),
-            WaitError::Failed(_) | WaitError::Call(_) => failure,
-        })
+            WaitError::DeadlineExceeded => Self::Line(failure.with_code(62)),
+            WaitError::Failed(_) => Self::Line(failure),
+            WaitError::Call(error) => Self::CallAsLine(failure, error.kind),
+        }
     }
 }
 
@@ -102,7 +109,8 @@ enum Destination<'a> {
 const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add \
     --force-http to send them unencrypted. Also remove --https or https:// if you gave them.";
 
-/// The error with which a CRDT peer refuses to remove a peer that is not offline.
+/// The error with which a CRDT peer refuses to remove a peer that is not offline. Go:
+/// `consensus/crdt/consensus.go`.
 const NO_REMOVAL_ERROR: &str = "crdt consensus component cannot remove peers";
 
 /// The advice that follows [`NO_REMOVAL_ERROR`].
@@ -506,16 +514,19 @@ impl<'a> Output<'a> {
                     print_error_line(&line);
                 }
             }
-            Failure::Line(failure) if !failure.line.is_empty() => print_error_line(&failure.line),
+            Failure::Line(failure) if failure.line.is_empty() => {}
+            Failure::Line(failure) | Failure::CallAsLine(failure, _) => {
+                print_error_line(&failure.line)
+            }
             Failure::Call(error) => self.print_call_error(error),
-            Failure::Line(_) | Failure::Gone => {}
+            Failure::Gone => {}
         }
 
         match failure {
             Failure::Gone => 1,
-            Failure::Line(failure) => failure.code,
+            Failure::Line(failure) | Failure::CallAsLine(failure, _) => failure.code,
             Failure::Call(error) => {
-                print_call_advice(split_reason(&error.message).0);
+                print_call_advice(&error);
                 if error.code == 0 { 1 } else { 2 }
             }
         }
@@ -560,11 +571,11 @@ fn json_document(answer: &impl Serialize) -> String {
     text
 }
 
-fn print_call_advice(message: &str) {
-    if TransportFailure::of(message) == Some(TransportFailure::PlainPort) {
+fn print_call_advice(error: &client::Error) {
+    if error.kind == ErrorKind::Transport(TransportFailure::PlainPort) {
         print_error_line(PLAIN_PORT_ADVICE);
     }
-    if message == NO_REMOVAL_ERROR {
+    if error.message == NO_REMOVAL_ERROR {
         print_error_line(NO_REMOVAL_ADVICE);
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn error_line(failure: &Failure) -> Option<String> {
     let text = match failure {
         Failure::Gone => return None,
         Failure::Call(error) => essence(&error.message),
-        Failure::Line(failure) => {
+        Failure::Line(failure) | Failure::CallAsLine(failure, _) => {
             let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
             line.trim_start_matches(": ").to_owned()
         }

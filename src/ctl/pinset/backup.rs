@@ -3,6 +3,9 @@
 use std::io::Write as _;
 use std::path::Path;
 
+use args::declare::command;
+use args::overwrite::{self, Format};
+use args::table::{Argument, Command, Flag};
 use cluster_types::backup::{Verifier, may_hold_pins};
 use cluster_types::file::AtomicFile;
 use cluster_types::go::system::error_text;
@@ -12,9 +15,6 @@ use futures::StreamExt as _;
 
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::overwrite::{self, Format};
-use args::table::{Argument, Command, Flag};
 
 const ERROR_CONTEXT: &str = "making the backup";
 

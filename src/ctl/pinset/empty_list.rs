@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use args::exit;
 use cluster_types::Id;
 use cluster_types::api::phrases::lacks_only_unreachable;
 use cluster_types::text::one_line;
@@ -13,7 +14,6 @@ use futures::{StreamExt as _, stream};
 use crate::answer::essence;
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::exit;
 
 /// Timeout for asking the members whether their IPFS daemons respond.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! The sizes, kinds and file names in `pin ls` and `pin edit`.
 
+use args::table::{Flag, Values};
 use cluster_types::go::query::Query;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_size;
@@ -15,7 +16,6 @@ use crate::output::format::{Lines, Text, put_line};
 use crate::output::rows::replication_factor;
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::table::{Flag, Values};
 
 /// Declares the flags that `pin ls` has beside the query flags.
 pub(crate) fn flags() -> Vec<Flag> {

@@ -4,6 +4,8 @@
 //! users. An upper cluster adds its own claim, but its unpin then frees nothing. Only the operator
 //! knows whether the users need such a pin too.
 
+use args::declare::command;
+use args::table::{Command, Flag};
 use cluster_types::go::time::Time;
 use cluster_types::{Claim, Party, PartyKind, Pin};
 use futures::{StreamExt as _, TryStreamExt as _, future};
@@ -12,8 +14,6 @@ use serde::Serialize;
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Command, Flag};
 
 /// Maximum number of claims that are ended at the same time.
 const MAX_CONCURRENT: usize = 16;

@@ -1,6 +1,8 @@
 //! The owners of pins, which are the parties of their claims: the flags `--owner` and `--owners` of
 //! `ls`, and the `pin release` command.
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag, Values};
 use cluster_client::{self as client, Items, RestClient};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, FilePin, Party, PartyKind, Pin, VersionClaim};
@@ -12,8 +14,6 @@ use crate::answer::{Cell, Rows};
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Argument, Command, Flag, Values};
 
 /// Maximum number of claims that are ended at the same time.
 const MAX_CONCURRENT: usize = 16;

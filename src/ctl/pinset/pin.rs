@@ -2,6 +2,7 @@
 
 use std::time::Duration as StdDuration;
 
+use args::table::Values;
 use cluster_client::{RestClient, Wait, parse_path};
 use cluster_types::go::time::Time;
 use cluster_types::values::parse_duration;
@@ -13,7 +14,6 @@ use crate::lookup::names::refuse_shared;
 use crate::lookup::peer_names;
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid, metadata};
-use args::table::Values;
 
 /// Delay before the first status request after a write, and the polling interval of `--wait`. Go:
 /// `main.go:42`.

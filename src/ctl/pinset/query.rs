@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use args::table::{Flag, Values};
 use cluster_types::go::query::Query;
 use cluster_types::{Page, PinQuery, PinTypes};
 use futures::stream;
@@ -10,7 +11,6 @@ use serde::Serialize;
 use crate::output::format::Text;
 use crate::output::{Failure, Output};
 use crate::request::metadata;
-use args::table::{Flag, Values};
 
 /// Flags whose values are passed to the API unchanged.
 const VERBATIM_FLAGS: [&str; 8] = [

@@ -1,6 +1,9 @@
 //! The commands `pin removed`, `pin restore` and `pin forget`, which work on the pins that peers
 //! remember after their removal.
 
+use args::declare::command;
+use args::exit;
+use args::table::{Argument, Command, Flag};
 use cluster_client as client;
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::text::counted;
@@ -16,9 +19,6 @@ use crate::lookup::{labels, ownership, spellings};
 use crate::output::format::{Lines, Text, date_and_time, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
-use args::declare::command;
-use args::exit;
-use args::table::{Argument, Command, Flag};
 
 /// The longest time between the removals of two versions that one `names rm` has caused.
 const MAX_GAP_IN_REMOVAL: Duration = Duration::from_secs(10);

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 
+use args::table::Values;
 use cluster_client::RestClient;
 use cluster_types::{Cid, Claim, FilePin, PartyKind, Pin, TrackerStatus, parse_cid};
 use futures::{StreamExt as _, TryStreamExt as _, future};
@@ -13,7 +14,6 @@ use crate::escape::pin_argument;
 use crate::lookup::{labels, names};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
-use args::table::Values;
 
 /// How many of the latest removals are searched for the one that has just been made.
 const MAX_SEARCHED: usize = 100;

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use cluster_api::{ClusterApi, SpaceRemedy};
+use cluster_api::SpaceRemedy;
 use cluster_client::RestClient;
 use cluster_types::api::failure::PinFailure;
 use cluster_types::go::time::Time;
@@ -44,9 +44,8 @@ const PLAIN_WIDTH: usize = 100;
 /// Runs the `why` command.
 pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cid = cid(&request.arg(0))?;
-    let why = ClusterApi::why(&request.client, cid)
-        .await
-        .map_err(|error| Failure::new("", error))?;
+    let why = request.client.explain(cid).await;
+    let why = why.map_err(|error| Failure::during("", error))?;
     let why = if output.is_data() {
         why
     } else {

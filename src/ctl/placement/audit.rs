@@ -1,5 +1,6 @@
 //! The `audit` command: lists pins that have too few or too many replicas.
 
+use args::exit;
 use cluster_types::go::time::Time;
 use cluster_types::text::counted;
 use cluster_types::{AuditPeer, AuditRow, PeerId, TrackerStatus};
@@ -12,7 +13,6 @@ use crate::lookup::peer_names::label;
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::exit;
 
 /// Exit code of `audit` if any replica is missing.
 const COPIES_ARE_MISSING: u8 = 4;

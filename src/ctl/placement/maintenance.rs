@@ -1,5 +1,8 @@
 //! Commands for planned downtime: `peers maintenance` and `peers safe-to-stop`.
 
+use args::declare::command;
+use args::exit;
+use args::table::{Argument, Command, Flag};
 use cluster_types::go::time::Time;
 use cluster_types::text::counted;
 use cluster_types::{Maintenance, PinAtRisk};
@@ -11,9 +14,6 @@ use crate::answer::{Cell, Rows};
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::exit;
-use args::table::{Argument, Command, Flag};
 
 /// Exit code if a peer is not safe to stop. `audit` uses the same code for missing replicas.
 const NOT_SAFE: u8 = 4;

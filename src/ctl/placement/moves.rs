@@ -3,6 +3,8 @@
 
 use std::fmt::Write as _;
 
+use args::declare::{command, group};
+use args::table::{Argument, Command, Flag};
 use cluster_types::go::size;
 use cluster_types::go::time::Time;
 use cluster_types::text::counted;
@@ -14,8 +16,6 @@ use crate::lookup::labels;
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
-use args::declare::{command, group};
-use args::table::{Argument, Command, Flag};
 
 /// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
 pub(crate) fn peers_subcommands() -> Vec<Command> {

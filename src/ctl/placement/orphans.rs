@@ -1,6 +1,9 @@
 //! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does
 //! not assign them.
 
+use args::declare::command;
+use args::exit;
+use args::table::{Argument, Command, Flag};
 use cluster_client::Items;
 use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::go::time::Time;
@@ -13,9 +16,6 @@ use crate::lookup::peer_names;
 use crate::output::format::{Lines, Text, put};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::exit;
-use args::table::{Argument, Command, Flag};
 
 /// The exit code if a peer has kept a pin, or could not be asked.
 const INCOMPLETE: u8 = 2;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use args::table::{Flag, Values};
 use cluster_api::Upload;
 use cluster_client::{self as client, Wait};
 use cluster_types::go::query::Query;
@@ -24,7 +25,6 @@ use crate::output::{Failure, Output};
 use crate::pinset::pin::{POLL_INTERVAL, expire_at};
 use crate::pinset::{pin, wait};
 use crate::request::{Request, metadata};
-use args::table::{Flag, Values};
 
 /// Default value of the `--hash` flag.
 const DEFAULT_HASH: &str = "sha2-256";

@@ -1,7 +1,9 @@
 //! The last line of `add` on a terminal.
 
+use args::exit;
+use cluster_api::Code;
 use cluster_client::{self as client, RestClient};
-use cluster_types::api::space::{MAKE_ROOM, SpaceRemedy, is_no_space};
+use cluster_types::api::space::{MAKE_ROOM, is_no_space};
 use cluster_types::go::size;
 use cluster_types::text::counted;
 use cluster_types::{Cid, TrackerStatus};
@@ -9,7 +11,6 @@ use parking_lot::Mutex;
 
 use super::tally::Tally;
 use crate::output::Failure;
-use args::exit;
 
 /// Says what was added, and how many copies the `awaited` pin has by now.
 pub(super) async fn line(
@@ -44,7 +45,7 @@ pub(super) fn unnamed_directory(root: Cid) -> String {
 /// Replaces the advice for a full cluster with the usual remedy. The free space is not given,
 /// because the blocks of the failed upload count against it until they are collected.
 pub(super) fn explain_failure(error: client::Error) -> Failure {
-    if error.message.contains(SpaceRemedy::Grow.advice()) {
+    if error.is(Code::Full) {
         let cause = format!("no space left for the whole upload. {MAKE_ROOM}");
         return Failure::Line(exit::Failure::new("adding", cause).with_code(2));
     }

@@ -7,6 +7,9 @@ mod follow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use args::declare::{command, group};
+use args::exit;
+use args::table::{Argument, Command, Flag};
 use cluster_types::go::path::from_uri;
 use cluster_types::go::query::Query;
 use cluster_types::go::size;
@@ -20,9 +23,6 @@ use crate::answer::{Cell, Rows};
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
-use args::declare::{command, group};
-use args::exit;
-use args::table::{Argument, Command, Flag};
 
 /// The flags of `add` that describe how files are imported.
 const IMPORT_FLAGS: [&str; 11] = [

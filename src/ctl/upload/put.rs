@@ -3,6 +3,8 @@
 use std::ffi::OsString;
 use std::sync::Arc;
 
+use args::declare::command;
+use args::table::{Argument, Command, Flag, Values};
 use cluster_client::RestClient;
 use cluster_types::go::size;
 use cluster_types::text::counted;
@@ -14,8 +16,6 @@ use super::files::Files;
 use crate::folders::{self, path::Place};
 use crate::output::{Failure, Output};
 use crate::request::Request;
-use args::declare::command;
-use args::table::{Argument, Command, Flag, Values};
 
 /// The flags that `put` shares with `add`.
 const SHARED_FLAGS: [&str; 16] = [

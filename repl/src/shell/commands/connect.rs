@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use args::table::Values;
 use cluster_client::without_credentials;
 use cluster_types::parse_multiaddr;
+use ctl::render::view::excerpt;
 use percent_encoding::percent_decode_str;
 
-use args::table::Values;
-use ctl::render::view::excerpt;
 use crate::shell::error::CommandError;
 use crate::shell::host::{Address, Connector, Host};
 use crate::shell::pipe::Pipe;

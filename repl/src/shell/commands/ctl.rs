@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::time::Duration;
 
+use args::table::Run;
 use cluster_client::RestClient;
 use cluster_types::{TrackerStatus, parse_cid};
-
 use ctl::output::{Failure, Output};
 use ctl::run_command;
-use args::table::Run;
+
 use crate::shell::catalog;
 use crate::shell::error::CommandResult;
 use crate::shell::host::Host;

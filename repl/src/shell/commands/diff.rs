@@ -3,12 +3,12 @@
 use cluster_types::text::counted;
 use cluster_types::text::one_line;
 use cluster_types::{GlobalPinInfo, PeerId, TrackerStatus, parse_peer_id};
-use futures::StreamExt as _;
-
 use ctl::answer::{Answer, Cell, Rows, Sink as _};
 use ctl::lookup::peer_names::PeerResolver;
 use ctl::output::format::Text as _;
 use ctl::render::view::Names;
+use futures::StreamExt as _;
+
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;

@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use args::table::Run;
 use cluster_client::{RestClient, status_filter};
 use cluster_types::api::failure::{FAILED, without_details};
 use cluster_types::api::phrases::INCOMPLETE_LIST;
 use cluster_types::text::counted;
 use cluster_types::text::one_line;
 use cluster_types::{Cid, HealthState, TrackerStatus};
-use futures::{StreamExt as _, stream};
-
 use ctl::answer::{Answer, Cell, Rows, Sink as _};
 use ctl::cluster::headlines;
-use args::table::Run;
 use ctl::escape::{clean, quote};
 use ctl::render::view::{excerpt, relative};
+use futures::{StreamExt as _, stream};
+
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::Confirmer;

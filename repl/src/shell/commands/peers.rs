@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use cluster_types::{Drain, HealthPeer, Id, PeerId};
+use ctl::answer::{Answer, Cell, Rows, Sink as _};
 use futures::StreamExt as _;
 
-use ctl::answer::{Answer, Cell, Rows, Sink as _};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::health;
 use crate::shell::host::Host;

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use cluster_api::ClusterApi;
+use args::table::Run;
 use cluster_client::{Items, RestClient, status_filter};
 use cluster_types::go::time::Time;
 use cluster_types::text::counted;
 use cluster_types::{Cid, Claim, FilePin, Metric, PinEdit, PinQuery, WhyPeer, parse_cid};
-use futures::{Stream, StreamExt as _, stream};
-
 use ctl::answer::{Answer, Sink as _};
 use ctl::cluster::summary::unavailable_pins_message;
+use ctl::escape::clean;
 use ctl::lookup::labels;
 use ctl::output::format::{Lines, Text};
-use args::table::Run;
-use ctl::escape::clean;
 use ctl::render::view::{Names, excerpt};
+use futures::{Stream, StreamExt as _, stream};
+
 use crate::shell::catalog::DRY_RUN;
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::filter::{Filter, Responses, Subject};
@@ -129,7 +128,8 @@ pub(crate) async fn pins(
         return print_scan(host, all, pipe, &|_| true).await;
     }
 
-    let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
+    let filter =
+        Filter::parse(query.condition).map_err(|error| CommandError::Usage(error.to_string()))?;
     if let Some(error) = filter.peer_error(&names) {
         return Err(CommandError::Usage(error));
     }
@@ -454,9 +454,9 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
 async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) -> CommandResult {
     screen.start_spinner();
     loop {
-        let why = ClusterApi::why(client, cid)
-            .await
-            .map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+        let why = client.explain(cid).await.map_err(|error| {
+            CommandError::Message(with_suggestion(&error.message, Some(&error.kind)))
+        })?;
         let is_offline_with_metrics = |peer: &&WhyPeer| {
             let is_its_metric =
                 |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";

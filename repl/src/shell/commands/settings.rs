@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ctl::render::view::excerpt;
+
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::host::Host;
 use crate::shell::pipe::{Format, Pipe};

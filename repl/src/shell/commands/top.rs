@@ -15,6 +15,10 @@ use cluster_types::{
     Alert, HealthPeer, HealthProblem, HealthState, HealthSummary, Metric, PeerId, Summary,
     TrackerStatus,
 };
+use ctl::escape::clean;
+use ctl::lookup::peer_names::ping_names;
+use ctl::render::colour::Tone;
+use ctl::render::view::{relative, width};
 use futures::StreamExt as _;
 use ratatui::Frame;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
@@ -25,10 +29,6 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use ctl::lookup::peer_names::ping_names;
-use ctl::escape::clean;
-use ctl::render::colour::Tone;
-use ctl::render::view::{relative, width};
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::health;
 use crate::shell::screen::Screen;

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use args::table::Run;
 use cluster_client::RestClient;
 use cluster_types::TrackerStatus;
 use cluster_types::go::time::Time;
@@ -14,12 +15,11 @@ use crossterm::terminal::{
     Clear, ClearType, DisableLineWrap, EnableLineWrap, EnterAlternateScreen, LeaveAlternateScreen,
 };
 use crossterm::{cursor, execute, queue};
-use regex::Regex;
-
 use ctl::answer::Sink as _;
-use args::table::Run;
 use ctl::escape::clean;
 use ctl::render::view::{View, excerpt, truncate};
+use regex::Regex;
+
 use crate::shell::commands::refresh_trigger::RefreshTrigger;
 use crate::shell::destination::Delivery;
 use crate::shell::error::{CommandError, CommandResult};

@@ -1,14 +1,13 @@
 //! The shell's `why` command, which prints ctl's report for several CIDs, in colour and fitted to
 //! the terminal.
 
-use cluster_api::ClusterApi;
-use cluster_client::TransportFailure;
+use cluster_client::{ErrorKind, TransportFailure};
 use cluster_types::parse_cid;
-
-use super::pins::show;
 use ctl::pinset::private;
 use ctl::pinset::why::{Report, lines, page, progress, with_labels};
 use ctl::render::view::{View, excerpt};
+
+use super::pins::show;
 use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::host::Host;
 use crate::shell::pipe::{Format, Pipe};
@@ -27,7 +26,8 @@ pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Comm
 
 async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult {
     let cid = parse_cid(text).map_err(|cause| {
-        let cause = cause.trim_start_matches("invalid cid: ").to_owned();
+        let cause = cause.to_string();
+        let cause = cause.trim_start_matches("invalid cid: ");
         CommandError::Usage(format!(
             "why: \"{}\" is not a valid CID: {cause}; use find to search by name",
             excerpt(text, 60)
@@ -35,16 +35,16 @@ async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult 
     })?;
 
     let client = host.client.clone();
-    let why = ClusterApi::why(&client, cid).await;
-    let failure = why
-        .as_ref()
-        .err()
-        .and_then(|error| TransportFailure::of(&error.message));
+    let why = client.explain(cid).await;
     host.is_reachable = !matches!(
-        failure,
-        Some(TransportFailure::Dial { .. } | TransportFailure::Libp2pDial)
+        why.as_ref().map_err(|error| &error.kind),
+        Err(ErrorKind::Transport(
+            TransportFailure::Dial { .. } | TransportFailure::Libp2pDial
+        ))
     );
-    let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+    let why = why.map_err(|error| {
+        CommandError::Message(with_suggestion(&error.message, Some(&error.kind)))
+    })?;
 
     let why = if matches!(pipe.format(), Format::Json | Format::Csv) {
         why

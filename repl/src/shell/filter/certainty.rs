@@ -6,9 +6,9 @@
 use std::ops::Not;
 
 use cluster_types::{GlobalPinInfo, PinInfoShort, TrackerStatus};
+use ctl::omissions::is_silent;
 
 use super::{Comparison, Field, Filter, NameOf, Node, Subject, Value, n_replicas};
-use ctl::omissions::is_silent;
 
 /// A value of Kleene's logic. In this order, `and` is the minimum and `or` is the maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,9 +3,9 @@
 
 use cluster_types::PinQuery;
 use cluster_types::go::time::Time;
+use ctl::render::view::Names;
 
 use super::{Comparison, Field, Filter, Node, Op, Value};
-use ctl::render::view::Names;
 
 impl Filter {
     /// Returns an index query whose result includes every match of the filter, or `None` if all

@@ -5,7 +5,7 @@ use cluster_types::{PinOptions, parse_cid};
 use super::*;
 use crate::shell::parse::statements;
 
-pub(super) fn parse(text: &str) -> Result<Filter, String> {
+pub(super) fn parse(text: &str) -> Result<Filter, ParseError> {
     let line = statements(&format!("pins where {text}"), &|_| None).unwrap();
     assert_eq!(line.len(), 1);
     Filter::parse(&line[0].words[2..])
@@ -191,12 +191,13 @@ fn invalid_expressions_have_specific_errors() {
     ] {
         let error = parse(text)
             .err()
-            .unwrap_or_else(|| panic!("{text} is accepted"));
+            .unwrap_or_else(|| panic!("{text} is accepted"))
+            .to_string();
         assert!(error.starts_with(expected), "{text}: {error}");
     }
     let deep = format!("{}name=x", "not ".repeat(100_000));
     assert_eq!(
-        parse(&deep).err().unwrap(),
+        parse(&deep).err().unwrap().to_string(),
         "the expression is nested more than 64 deep"
     );
 }

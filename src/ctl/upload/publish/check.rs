@@ -8,8 +8,8 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
+use cluster_api::Code;
 use cluster_client::{self as client, RestClient};
-use cluster_types::api::phrases::NO_LINK;
 use cluster_types::{Cid, ContentEntry, ContentFormat, ContentPath, FileKind};
 use futures::TryStreamExt as _;
 use ipld::read::redirects;
@@ -101,7 +101,7 @@ async fn read_stored(
 /// Describes the entry at a path. Returns `None` if its directory has no such entry.
 async fn stat(client: &RestClient, path: &ContentPath) -> client::Result<Option<ContentEntry>> {
     match client.content_stat(path).await {
-        Err(error) if error.code == 404 && error.message.contains(NO_LINK) => Ok(None),
+        Err(error) if error.is(Code::NoPath) => Ok(None),
         found => found.map(Some),
     }
 }
