@@ -17,10 +17,11 @@ use ::ctl::output::{Failure, Output, advice};
 use ::ctl::{app, blame_host_variable, connect, is_from_go, run_archive, run_command};
 use args::arity;
 use base::observe::log;
+use cluster_repl::offers;
 
 pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
-use crate::cli::{complete, exit, offers};
+use crate::cli::{complete, exit};
 
 const NOTHING_CHECKED: &str =
     "Nothing was checked. To check the cluster, run \"ipfs-cluster-ctl health summary\".\n";

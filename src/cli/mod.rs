@@ -10,18 +10,16 @@
 //!   scripts depend on.
 //! - [`service`], [`ctl`], [`follow`] and [`repl`] each implement the `ipfs-cluster-*` program of
 //!   that name.
-//! - `help`, `complete` and `man` generate help pages, shell completions and manual pages from the
-//!   same tables.
 //!
-//! The tables and the commands of `ipfs-cluster-ctl` are shared with the shell, and are defined in
-//! `args`.
+//! The crate `args` has the parser, and generates help pages, shell completions and manual pages
+//! from the tables. The crate `ctl` has the commands of `ipfs-cluster-ctl`, which the shell shares.
 //!
 //! This module contains no cluster logic.
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use args::{complete, help, man, offers};
+use args::{complete, help, man};
 pub use args::{exit, table};
 
 pub mod ctl;

@@ -16,9 +16,9 @@ use node::Node;
 use peer::informer::{Informer, QueueSize};
 use peer::memory::Memory;
 use peer::tokens::{Tokens, TokensArgs};
-use peer::{DaemonSeen, Parts, PeerArgs, Stage};
+use peer::{DaemonSeen, PeerArgs, Stage};
 use raft::Raft;
-use requests::Cluster;
+use requests::{Cluster, Parts};
 use state::consensus::Consensus;
 use store::pages::Scope;
 use store::{Db, Table};
@@ -113,6 +113,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     .map_err(Error::step("reading the barred peers"))?;
 
     let node = super::embedded::start(&mut args, bars.node_gate()).await?;
+
     let turn = net::ports::Turn::wait(&args.config.cluster.listen_multiaddress).await;
     if args.follows {
         ports::take_free("the follower", &mut args.config.cluster.listen_multiaddress);
@@ -141,6 +142,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
 
     let monitor_tasks = Tasks::new();
     let consensus_tasks = Tasks::new();
+    // This must be asked before the database is opened, which creates a missing one.
     let is_database_lost = database_marker::is_database_lost(config);
     let startup = consensus::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
     let db = open_store(config, is_database_lost).await?;
@@ -301,6 +303,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let bound = sockets.addresses(&network);
     let addresses = browser_addresses(&args, &bound.rest, node.as_ref());
 
+    // The servers start last, so that no request finds a part missing.
     let apis = Tasks::new();
     sockets.serve(&args, &cluster, layer, &daemon_rules, &apis)?;
     for listener in metrics_listeners {
@@ -373,9 +376,9 @@ fn connect_node(config: &Config, cluster: &Cluster, node: &Node) -> Result<(), E
     node.set_holders(Box::new(cluster.holders()));
     node.set_cluster(super::embedded::cluster_view(cluster));
     node.store().set_trash(super::embedded::trash(cluster));
-    let is_provisional = peer::provisional_pins_of(cluster);
+    let is_provisional = cluster.provisional_pins();
     node.store().set_provisional(Box::new(is_provisional));
-    let forecast = peer::upload_forecast_of(cluster);
+    let forecast = cluster.upload_forecast();
     node.store().set_forecast(Box::new(forecast));
     node.set_collection_gate(Box::new(cluster.collection_gate()));
     super::shares::serve_on_gateway(cluster, node);

@@ -121,7 +121,7 @@ fn warn_of_other_daemons(config: &Config) {
 
 /// Returns the list of the removed pins that the embedded node keeps while it has room.
 pub(super) fn trash(cluster: &requests::Cluster) -> blockstore::gc::TrashList {
-    let list = peer::trash_of(cluster);
+    let list = cluster.trash();
     let to_removal = |dag: peer::TrashedDag| blockstore::gc::Removal {
         root: dag.root,
         stamp: u64::try_from(dag.removed_at.unix_nanos() / 1000).unwrap_or(0),

@@ -9,8 +9,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use cluster_compat::config::{go_error, make_folder};
+use cluster_compat::config::{self, go_error, make_folder};
 use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
 /// Name of the lock file.
@@ -19,6 +20,23 @@ const NAME: &str = "cluster.lock";
 /// Maximum number of attempts to lock. An attempt is repeated if another process deletes the file
 /// between open and lock.
 const MAX_ATTEMPTS: usize = 16;
+
+/// Why a directory cannot be locked or unlocked. The messages match the Go implementation.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The directory cannot be created.
+    #[error(transparent)]
+    Directory(#[from] config::Error),
+    /// The named operation failed on the lock file.
+    #[error("{}", go_error(.0, .1, .2))]
+    File(&'static str, PathBuf, io::Error),
+    /// The file has content, so it is not a lock file and must not be deleted.
+    #[error("cannot acquire lock: can't Lock file {0:?}: has non-zero size")]
+    NotEmpty(PathBuf),
+    /// Another process holds the lock.
+    #[error("lock {}: someone else has the lock", .0.display())]
+    Held(PathBuf),
+}
 
 /// An exclusive lock on a directory. Dropping it releases the lock; [`Lock::release`] also reports
 /// errors.
@@ -31,38 +49,30 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Locks `folder`, creating it if necessary. The error texts match the Go implementation.
-    pub fn take(folder: &Path) -> Result<Self, String> {
+    /// Locks `folder`, creating it if necessary.
+    pub fn take(folder: &Path) -> Result<Self, Error> {
         Self::take_file(folder, NAME)
     }
 
     /// Like [`Lock::take`], with another name for the file. Kubo locks its repository in the same
     /// way.
-    pub(crate) fn take_file(folder: &Path, name: &str) -> Result<Self, String> {
+    pub(crate) fn take_file(folder: &Path, name: &str) -> Result<Self, Error> {
         make_folder(folder)?;
         let path = folder.join(name);
+        let failed = |reason| Error::File("lock", path.clone(), reason);
 
         for _ in 0..MAX_ATTEMPTS {
-            let file = open(&path).map_err(|reason| go_error("lock", &path, &reason))?;
-            let meta = file
-                .metadata()
-                .map_err(|reason| go_error("lock", &path, &reason))?;
+            let file = open(&path).map_err(failed)?;
+            let meta = file.metadata().map_err(failed)?;
             if meta.len() > 0 {
-                return Err(format!(
-                    "cannot acquire lock: can't Lock file {:?}: has non-zero size",
-                    path
-                ));
+                return Err(Error::NotEmpty(path));
             }
 
             match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => {}
-                Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
-                    return Err(format!(
-                        "lock {}: someone else has the lock",
-                        path.display()
-                    ));
-                }
-                Err(reason) => return Err(go_error("lock", &path, &reason.into())),
+                // POSIX allows either code for a lock that is held.
+                Err(Errno::AGAIN | Errno::ACCESS) => return Err(Error::Held(path)),
+                Err(reason) => return Err(failed(reason.into())),
             }
 
             // The previous holder may have deleted the file between the open and the lock. A lock
@@ -77,14 +87,11 @@ impl Lock {
             }
         }
 
-        Err(format!(
-            "lock {}: someone else has the lock",
-            path.display()
-        ))
+        Err(Error::Held(path))
     }
 
     /// Fails if another process holds the lock of `folder`.
-    pub fn check(folder: &Path) -> Result<(), String> {
+    pub fn check(folder: &Path) -> Result<(), Error> {
         if folder.join(NAME).exists() {
             Self::take(folder)?.release()
         } else {
@@ -94,7 +101,7 @@ impl Lock {
 
     /// Returns whether another process holds the lock of `folder`, without taking it. This process
     /// must not hold the lock, because closing the file would release it.
-    pub(crate) fn is_held(folder: &Path) -> Result<bool, String> {
+    pub(crate) fn is_held(folder: &Path) -> Result<bool, Error> {
         let path = folder.join(NAME);
         let holder = File::open(&path).and_then(|file| {
             fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).map_err(io::Error::from)
@@ -102,16 +109,16 @@ impl Lock {
         match holder {
             Ok(holder) => Ok(holder.is_some()),
             Err(reason) if reason.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(reason) => Err(go_error("open", &path, &reason)),
+            Err(reason) => Err(Error::File("open", path, reason)),
         }
     }
 
     /// Deletes the lock file and releases the lock.
-    pub fn release(mut self) -> Result<(), String> {
+    pub fn release(mut self) -> Result<(), Error> {
         self.close()
     }
 
-    fn close(&mut self) -> Result<(), String> {
+    fn close(&mut self) -> Result<(), Error> {
         let Some(_file) = self.file.take() else {
             return Ok(());
         };
@@ -120,7 +127,7 @@ impl Lock {
         // another process has just locked.
         match std::fs::remove_file(&self.path) {
             Err(reason) if reason.kind() != io::ErrorKind::NotFound => {
-                Err(go_error("remove", &self.path, &reason))
+                Err(Error::File("remove", self.path.clone(), reason))
             }
             _ => Ok(()),
         }
@@ -199,7 +206,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join(NAME);
         std::fs::write(&path, "x").unwrap();
-        let reason = Lock::take(temp.path()).unwrap_err();
+        let reason = Lock::take(temp.path()).unwrap_err().to_string();
         let expected = format!(
             "cannot acquire lock: can't Lock file \"{}\": has non-zero size",
             path.display()

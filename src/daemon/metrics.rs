@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::prometheus::{Kind, Page};
-use cluster_compat::api::{ArchiveApi as _, ClusterApi as _};
+use cluster_compat::api::Operations as _;
 use cluster_compat::go::time::Time;
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
 use cluster_compat::http::listen::Listener;

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use base::task::{Tasks, spawn_blocking};
-use cluster_compat::config::{Config, Env, Names, read_text};
+use cluster_compat::config::{self, Config, Env, Names, read_text};
 use cluster_compat::types::Cid;
+use cluster_types::api;
+use files::PublishedNames;
 use futures::future::BoxFuture;
 use node::{CurrentVersions, Node};
-use peer::PublishedNames;
 use requests::Cluster;
 use tracing::{info, warn};
 
@@ -19,18 +20,18 @@ const RELOAD_EVERY: Duration = Duration::from_secs(2);
 struct Versions(PublishedNames);
 
 impl CurrentVersions for Versions {
-    fn current<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Cid>, String>> {
+    fn current<'a>(&'a self, name: &'a str) -> BoxFuture<'a, api::Result<Option<Cid>>> {
         Box::pin(async move { Ok(self.0.current(name).await?.map(|version| version.cid)) })
     }
 }
 
 /// Applies `ipfs_connector.names`, and warns about hosts that this peer cannot serve.
 pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
-    cluster.publish_ipns(&config.names);
+    cluster.file_layer().publish_ipns(&config.names);
 
     let obstacle = match node {
         Some(node) => {
-            node.set_versions(Versions(cluster.published_names()));
+            node.set_versions(Versions(cluster.file_layer().published_names()));
             let has_listener =
                 !node.gateways().is_empty() || !config.names.listen_multiaddress.is_empty();
             if has_listener {
@@ -105,7 +106,7 @@ impl Following {
                 warn!(target: "service", "{name} has an IPNS key, which signs whatever {source} publishes");
             }
         }
-        self.cluster.follow_names(&names);
+        self.cluster.file_layer().follow_names(&names);
     }
 
     async fn watch(&self, path: &Path) {
@@ -119,13 +120,15 @@ impl Following {
             seen = now;
 
             let path = path.to_owned();
-            let loaded = spawn_blocking(move || load(&path)).await;
-            match loaded.unwrap_or_else(|cause| Err(cause.to_string())) {
-                Ok(names) => self.apply(names),
-                Err(cause) => {
-                    warn!(target: "service", "the followed names stay as they are: {cause}");
+            let cause = match spawn_blocking(move || load(&path)).await {
+                Ok(Ok(names)) => {
+                    self.apply(names);
+                    continue;
                 }
-            }
+                Ok(Err(cause)) => cause.to_string(),
+                Err(cause) => cause.to_string(),
+            };
+            warn!(target: "service", "the followed names stay as they are: {cause}");
         }
     }
 }
@@ -135,8 +138,8 @@ async fn modified_at(path: &Path) -> Option<SystemTime> {
 }
 
 /// Performs blocking I/O.
-fn load(path: &Path) -> Result<Names, String> {
+fn load(path: &Path) -> Result<Names, config::Error> {
     let directory = path.parent().unwrap_or(path);
-    let config = Config::parse(&read_text(path)?, directory, &Env::process());
-    Ok(config.map_err(|cause| cause.to_string())?.names.value)
+    let config = Config::parse(&read_text(path)?, directory, &Env::process())?;
+    Ok(config.names.value)
 }

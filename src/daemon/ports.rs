@@ -32,6 +32,27 @@ struct ListenSetting<'a> {
     addrs: &'a [Multiaddr],
 }
 
+/// A port that another program uses.
+pub(crate) struct Conflict {
+    step: &'static str,
+    cause: String,
+    /// How to use free ports instead.
+    pub(crate) advice: String,
+}
+
+impl Conflict {
+    /// Returns the error without the advice.
+    pub(crate) fn headline(&self) -> Error {
+        Error::step(self.step)(&self.cause)
+    }
+}
+
+impl From<Conflict> for Error {
+    fn from(conflict: Conflict) -> Self {
+        Self::step(conflict.step)(format!("{}\n{}", conflict.cause, conflict.advice))
+    }
+}
+
 /// Replaces the ports in `addrs` that are in use by free ones, and logs each change. Call this
 /// right before binding, so that followers which start at the same time see each other's ports.
 pub(super) fn take_free(what: &str, addrs: &mut Vec<Multiaddr>) {
@@ -43,12 +64,12 @@ pub(super) fn take_free(what: &str, addrs: &mut Vec<Multiaddr>) {
 }
 
 /// Fails if another program is listening on one of the peer's ports.
-pub(crate) fn check(config: &Config) -> Result<(), Error> {
+pub(crate) fn check(config: &Config) -> Result<(), Conflict> {
     check_settings(config, listen_settings(config))
 }
 
 /// Like [`check`], but leaves out the swarm's ports, which a follower replaces with [`take_free`].
-pub(super) fn check_follower(config: &Config) -> Result<(), Error> {
+pub(super) fn check_follower(config: &Config) -> Result<(), Conflict> {
     let mut settings = listen_settings(config);
     settings.retain(|setting| setting.key != SWARM);
     check_settings(config, settings)
@@ -169,7 +190,10 @@ fn node_settings(config: &Config) -> [ListenSetting<'_>; 2] {
     ]
 }
 
-fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> Result<(), Error> {
+fn check_settings(
+    config: &Config,
+    listen_settings: Vec<ListenSetting<'_>>,
+) -> Result<(), Conflict> {
     // Only TCP addresses are checked, because the libp2p host has no other transport.
     let is_in_use = |addr: &&Multiaddr| is_tcp(addr) && check_free(addr).is_err();
     let first = listen_settings
@@ -195,16 +219,17 @@ fn check_settings(config: &Config, listen_settings: Vec<ListenSetting<'_>>) -> R
     }
 
     let file = config.folder.join("service.json");
-    let cause = format!(
-        "{cause}\nAnother program listens there. To use free ports once, put this before the command:\n    {}\n\
+    let advice = format!(
+        "Another program listens there. To use free ports once, put this before the command:\n    {}\n\
          To change them permanently, set {} in {}",
         variables.join(" "),
         keys.join(", "),
         file.display()
     );
-    Err(Error::Step {
+    Err(Conflict {
         step: setting.step,
         cause,
+        advice,
     })
 }
 

@@ -1,5 +1,7 @@
 //! Finds out whether a peer's IPFS daemon is private, and records that in its configuration.
 
+use std::error::Error;
+
 use cluster_compat::config::{Config, read_text, with_connector_value, write_private};
 use cluster_compat::types::Privacy;
 use node::{Node, swarm_key};
@@ -41,8 +43,8 @@ pub(super) fn record(config: &Config) {
     }
 }
 
-fn set_private(config: &Config) -> Result<(), String> {
+fn set_private(config: &Config) -> Result<(), Box<dyn Error>> {
     let path = config.folder.join("service.json");
     let text = with_connector_value(&read_text(&path)?, "network", "private", "true");
-    write_private(&path, &text.ok_or("it comes from a URL")?)
+    Ok(write_private(&path, &text.ok_or("it comes from a URL")?)?)
 }

@@ -1,4 +1,5 @@
-//! Tells the peer at which addresses others can open its links, and serves them on the gateway too.
+//! Tells the peer at which addresses others can open its shares, and serves them on the gateway
+//! too.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -8,10 +9,10 @@ use cluster_compat::http::listen::is_local;
 use cluster_compat::http::respond;
 use cluster_compat::rest::shares;
 use cluster_compat::types::Multiaddr;
+use files::ShareAddresses;
 use futures::FutureExt as _;
 use libp2p::multiaddr::Protocol;
 use node::Node;
-use peer::ShareAddresses;
 use requests::Cluster;
 
 /// An address from the range for documentation. It only selects a route, and gets no packet.

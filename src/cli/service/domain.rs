@@ -14,8 +14,8 @@ use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use serde_json::{Value, json};
 
-/// The global option that keeps the secrets of links out of Caddy's log of failed requests.
-const HIDE_LINKS: &str = "\tlog default {\n\
+/// The global option that keeps the secrets of shares out of Caddy's log of failed requests.
+const HIDE_SHARES: &str = "\tlog default {\n\
     \t\tformat filter {\n\
     \t\t\twrap json\n\
     \t\t\tfields {\n\
@@ -130,7 +130,7 @@ impl Domain {
             return format!(
                 "To serve the public, point {host} at this machine, open ports 80, 443 and 4001, \
                  and put this into /etc/caddy/Caddyfile:\n\n\
-                 {{\n{HIDE_LINKS}}}\n\n\
+                 {{\n{HIDE_SHARES}}}\n\n\
                  {host} {{\n{routes}}}\n\n"
             );
         };
@@ -142,7 +142,7 @@ impl Domain {
              put this into /etc/caddy/Caddyfile:\n\n\
              {{\n\
              \tdefault_sni {ip}\n\
-             {HIDE_LINKS}\
+             {HIDE_SHARES}\
              }}\n\n\
              {host} {{\n\
              \ttls {{\n\
@@ -178,7 +178,7 @@ impl Domain {
         add_missing(&mut network.denylists, [DENYLISTS.to_owned()]);
         add_missing(&mut network.address_filters, ["server".to_owned()]);
 
-        // Links use the last domain of the list.
+        // The URLs of shares use the last domain of the list.
         let addrs = self.addresses();
         let announced = &mut network.append_announce_multiaddress;
         announced.retain(|addr| !addrs.contains(addr));
@@ -218,7 +218,7 @@ impl Domain {
             ("network", "address_filters", json!(network.address_filters)),
         ];
 
-        let mut text = read_text(path)?;
+        let mut text = read_text(path).map_err(|cause| cause.to_string())?;
         for (component, key, value) in &values {
             let Some(changed) = with_connector_value(&text, component, key, &value.to_string())
             else {
@@ -231,10 +231,11 @@ impl Domain {
             text = changed;
         }
 
+        // The directory comes first, because the node does not start if a denylist is missing.
         let lists = config.folder.join(DENYLISTS);
         std::fs::create_dir_all(&lists)
             .map_err(|cause| format!("cannot create {}: {cause}", lists.display()))?;
-        write_private(path, &text)
+        write_private(path, &text).map_err(|cause| cause.to_string())
     }
 }
 

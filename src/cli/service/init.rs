@@ -1,6 +1,6 @@
 //! The `init` command: creates the configuration, the identity and the peerstore file.
 
-use std::io::BufRead;
+use std::io::{self, BufRead};
 use std::net::{IpAddr, TcpListener, UdpSocket};
 
 use cluster_compat::config::{
@@ -37,7 +37,7 @@ pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
         }
     };
 
-    let input = &mut std::io::stdin().lock();
+    let input = &mut io::stdin().lock();
     let is_initialized = context.service_json().exists() || context.identity_json().exists();
     if !is_initialized && !run.flags.bool("convert") {
         return write(context, run, (consensus, engine), input);
@@ -303,7 +303,7 @@ pub(super) fn peers_of(addrs: &[Multiaddr]) -> Vec<PeerId> {
 }
 
 /// Replaces the port of every listen address with a free port.
-fn randomize_ports(config: &mut Config) -> Result<(), String> {
+fn randomize_ports(config: &mut Config) -> io::Result<()> {
     for addrs in [
         &mut config.cluster.listen_multiaddress,
         &mut config.restapi.http_listen_multiaddress,
@@ -327,11 +327,8 @@ enum ReservedPort {
     Udp { _socket: UdpSocket },
 }
 
-fn with_free_ports(
-    addr: &Multiaddr,
-    reserved: &mut Vec<ReservedPort>,
-) -> Result<Multiaddr, String> {
-    let failed = |reason: std::io::Error| format!("{addr}: {reason}");
+fn with_free_ports(addr: &Multiaddr, reserved: &mut Vec<ReservedPort>) -> io::Result<Multiaddr> {
+    let failed = |reason: io::Error| io::Error::new(reason.kind(), format!("{addr}: {reason}"));
     let mut ip = IpAddr::from([0, 0, 0, 0]);
     let mut changed = Multiaddr::empty();
 

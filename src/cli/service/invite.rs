@@ -256,7 +256,7 @@ fn parse_address(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, Str
 /// Parses a multiaddress, or a host with an optional port. The default is the listen port.
 fn to_multiaddr(text: &str, cluster: &config::Cluster) -> Result<Multiaddr, String> {
     if text.starts_with('/') {
-        return parse_multiaddr(text);
+        return parse_multiaddr(text).map_err(|cause| cause.to_string());
     }
 
     let listen_port = fixed_listeners(cluster).find_map(port);

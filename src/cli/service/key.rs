@@ -4,6 +4,7 @@
 //! They use the keystore directly and take no lock, so they work whether or not the peer runs. As
 //! in Kubo, no HTTP API returns a private key.
 
+use std::error::Error;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -109,17 +110,14 @@ fn key_format(run: &Run) -> Result<KeyFormat, String> {
 }
 
 /// Reads a key of the node in `directory`. The key `self` is the node's identity.
-fn read_key(directory: &Path, name: &str) -> Result<PrivateKey, String> {
+fn read_key(directory: &Path, name: &str) -> Result<Option<PrivateKey>, Box<dyn Error>> {
     if name != "self" {
-        let key = Keystore::new(directory).get(name);
-        let key = key.map_err(|cause| cause.to_string())?;
-        return key
-            .ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"));
+        return Ok(Keystore::new(directory).get(name)?);
     }
 
     let path = directory.join(node::IDENTITY);
     let identity = Identity::parse(&read_text(&path)?)?;
-    PrivateKey::of(identity.keypair).map_err(|cause| cause.to_string())
+    Ok(Some(PrivateKey::of(identity.keypair)?))
 }
 
 fn export(directory: &Path, run: &Run) -> Result<String, String> {
@@ -129,7 +127,9 @@ fn export(directory: &Path, run: &Run) -> Result<String, String> {
     let name = name.to_string_lossy();
     let format = key_format(run)?;
 
-    let key = read_key(directory, &name)?;
+    let key = read_key(directory, &name).map_err(|cause| cause.to_string())?;
+    let key =
+        key.ok_or_else(|| format!("no key is named {name:?}; \"key list\" shows the names"))?;
     let bytes = key.encode(format).map_err(|cause| cause.to_string())?;
 
     let extension = if format == KeyFormat::Pem {

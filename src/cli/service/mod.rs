@@ -41,7 +41,7 @@ use cluster_compat::config::{Config, Env, Error, Identity, Lmdb, make_folder};
 use super::exit::{self, Failure, failed};
 use super::table::{App, Command, Flag, Parsed, Run, Values};
 use super::{complete, paths};
-use crate::daemon::lock::Lock;
+use crate::daemon::lock::{self, Lock};
 
 /// The version of the Go implementation that ipfs-cluster-rs is compatible with. Tools compare this
 /// value.
@@ -67,7 +67,7 @@ impl Context {
     /// Locks the configuration directory. Also fails if `ipfs-cluster-follow` has locked the
     /// database directory.
     fn lock(&self) -> Result<Lock, Failure> {
-        let refused = |folder: &Path, why: String| {
+        let refused = |folder: &Path, why: lock::Error| {
             let path = folder.join("cluster.lock");
             let cause = format!(
                 "{why}. If no other {NAME} process is running, remove {}, or make sure that the \
@@ -257,6 +257,7 @@ fn version(flags: &Values) -> String {
 
 /// Returns the table of commands and flags.
 pub(super) fn app(folder: &Path) -> App {
+    let ctl_commands = ::ctl::app().commands;
     let mut app = App {
         name: NAME.to_owned(),
         usage: "IPFS Cluster peer".to_owned(),
@@ -481,6 +482,7 @@ pub(super) fn app(folder: &Path) -> App {
             },
         ],
         needs_command: true,
+        other_commands: ctl_commands.iter().map(|command| command.name).collect(),
     };
 
     app.commands.extend(complete::commands());

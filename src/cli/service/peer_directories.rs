@@ -4,6 +4,7 @@
 //! A record is a file in the user's state directory, named by the hash of a path, so peers that
 //! start together need no lock. Its lines are that path and the mount point of its file system.
 
+use std::error::Error;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -113,7 +114,7 @@ fn records_directory(folder: &Path) -> Option<PathBuf> {
     Some(records)
 }
 
-fn write_records(records: &Path, folder: &Path) -> Result<(), String> {
+fn write_records(records: &Path, folder: &Path) -> Result<(), Box<dyn Error>> {
     make_folder(records)?;
 
     for path in spellings(folder) {

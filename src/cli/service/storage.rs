@@ -86,14 +86,15 @@ pub(super) fn change(
         return Ok(None);
     }
 
-    let text = with_storage_limit(&read_text(path)?, bytes).ok_or_else(|| {
+    let text = read_text(path).map_err(|cause| cause.to_string())?;
+    let text = with_storage_limit(&text, bytes).ok_or_else(|| {
         format!(
             "--storage cannot change the limit, because the configuration comes from {}; change \
              ipfs_connector.embedded.storage_max_bytes there, or set {LIMIT_VARIABLE}",
             display_source(config.source.as_deref().unwrap_or("another file"))
         )
     })?;
-    write_private(path, &text)?;
+    write_private(path, &text).map_err(|cause| cause.to_string())?;
 
     let before = size::bytes(before);
     let after = size::bytes(bytes);

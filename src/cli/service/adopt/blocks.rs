@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::datastore::{Reference, raw_cid};
 use super::repository::Repository;
-use super::{Leftovers, as_caller, in_file, on_threads};
+use super::{Error, Leftovers, as_caller, in_file, on_threads};
 use crate::cli::exit::print_error;
 
 /// Number of threads. While one waits for the disk, the others read and hash.
@@ -43,7 +43,7 @@ struct Source {
 }
 
 /// A block, or the reason why a file is none. The outer error ends the copy.
-type Listed = Result<Result<Source, String>, String>;
+type Listed = Result<Result<Source, String>, Error>;
 
 /// A copy for which there is enough free space.
 pub(super) struct Plan<'a> {
@@ -55,7 +55,7 @@ pub(super) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// Measures the blocks, and fails unless those that the store lacks fit into it.
-    pub(super) fn new(kubo: &'a Repository, repo: &'a Repo, deletes: bool) -> Result<Self, String> {
+    pub(super) fn new(kubo: &'a Repository, repo: &'a Repo, deletes: bool) -> Result<Self, Error> {
         let mut total_bytes = 0_u64;
         // What the store needs for the blocks that it lacks, by where Kubo has them.
         let mut block_file_bytes = 0_u64;
@@ -95,12 +95,12 @@ impl<'a> Plan<'a> {
             } else {
                 "free some"
             };
-            return Err(format!(
-                "the blocks need {} of free space, but {} has {}; {advice}",
-                size::bytes(needed),
-                repo.dir().display(),
-                size::bytes(free)
-            ));
+            return Err(Error::NoSpace {
+                needed,
+                dir: repo.dir().to_owned(),
+                free,
+                advice,
+            });
         }
 
         Ok(Self {
@@ -113,7 +113,7 @@ impl<'a> Plan<'a> {
 
     /// Copies the blocks. One that cannot be read or verified is recorded in `left`, and its file
     /// is kept.
-    pub(super) fn copy(self, left: &mut Leftovers) -> Result<(), String> {
+    pub(super) fn copy(self, left: &mut Leftovers) -> Result<(), Error> {
         let Self {
             kubo,
             repo,
@@ -153,7 +153,7 @@ impl<'a> Plan<'a> {
                     ));
                 }
             }
-            Ok::<_, String>(())
+            Ok::<_, Error>(())
         };
 
         on_threads(N_THREADS, || {
@@ -162,7 +162,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn device_of(path: &Path) -> Result<u64, String> {
+fn device_of(path: &Path) -> Result<u64, Error> {
     let metadata = path.metadata().map_err(in_file(path))?;
     Ok(metadata.dev())
 }
@@ -175,10 +175,7 @@ struct Copier<'a> {
 }
 
 impl Copier<'_> {
-    fn next_batch(
-        &self,
-        sources: &mut impl Iterator<Item = Listed>,
-    ) -> Result<Vec<Source>, String> {
+    fn next_batch(&self, sources: &mut impl Iterator<Item = Listed>) -> Result<Vec<Source>, Error> {
         let mut batch = Vec::new();
         let mut n_bytes = 0;
         while n_bytes < BATCH_BYTES && batch.len() < BATCH_BLOCKS {
@@ -194,7 +191,7 @@ impl Copier<'_> {
         Ok(batch)
     }
 
-    fn store(&self, batch: &[Source]) -> Result<(), String> {
+    fn store(&self, batch: &[Source]) -> Result<(), Error> {
         let mut blocks = Vec::new();
         let mut block_files = Vec::<&PathBuf>::new();
         as_caller(|| {
@@ -224,7 +221,7 @@ impl Copier<'_> {
             Ok(())
         })?;
 
-        self.repo.put(&blocks).map_err(|cause| cause.to_string())?;
+        self.repo.put(&blocks)?;
 
         as_caller(|| {
             for path in &block_files {
@@ -264,7 +261,7 @@ impl Source {
 }
 
 /// Lists the block files, and then the blocks of the filestore.
-fn sources(kubo: &Repository) -> Result<impl Iterator<Item = Listed> + Send, String> {
+fn sources(kubo: &Repository) -> Result<impl Iterator<Item = Listed> + Send, Error> {
     let shards =
         fs::read_dir(&kubo.blocks_dir).and_then(|dir| dir.map(|shard| Ok(shard?.path())).collect());
     let mut shards: Vec<PathBuf> = shards.map_err(in_file::<io::Error>(&kubo.blocks_dir))?;
@@ -329,7 +326,7 @@ fn block_files(shard: &Path) -> io::Result<Vec<Result<Source, String>>> {
                 offset: None,
             }),
             (None, _) => Err(format!("{}, whose name is not a multihash", path.display())),
-            (_, Err(cause)) => Err(in_file(&path)(cause)),
+            (_, Err(cause)) => Err(in_file(&path)(cause).to_string()),
         });
     }
     Ok(files)

@@ -35,9 +35,9 @@ impl Datastore {
         store: &mut gostore::Store,
         names: &[PeerId],
         left: &mut Leftovers,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, gostore::Error> {
         let mut data = Self::default();
-        while let Some((key, value)) = store.next().map_err(|cause| cause.to_string())? {
+        while let Some((key, value)) = store.next()? {
             if data.add(key, value, names).is_none() {
                 left.lose(format!(
                     "the row {} of the datastore, which cannot be decoded",

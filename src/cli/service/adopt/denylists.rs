@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_compat::config::{Env, make_folder, read_text, write_private};
 
+use super::{Error, advise};
 use crate::cli::paths;
 
 /// The directory of the copies, in the configuration directory.
@@ -24,7 +25,7 @@ pub(super) struct Denylists {
 
 impl Denylists {
     /// Reads the lists from the directories in which the Kubo of `repository` may have found them.
-    pub(super) fn read(repository: &Path) -> Result<Self, String> {
+    pub(super) fn read(repository: &Path) -> Result<Self, Error> {
         let user = std::env::var_os("XDG_CONFIG_HOME")
             .map_or_else(|| paths::home(".config"), PathBuf::from);
         let mut found = Self::default();
@@ -41,7 +42,9 @@ impl Denylists {
 
             let prefix = format!("1-user{}", searched.len() + 1);
             let added = found.add(&prefix, &config.join("ipfs"));
-            found.unsearched.extend(added.err());
+            found
+                .unsearched
+                .extend(added.err().map(|cause| cause.to_string()));
             searched.push(config);
         }
 
@@ -49,9 +52,9 @@ impl Denylists {
         Ok(found)
     }
 
-    fn add(&mut self, prefix: &str, parent: &Path) -> Result<(), String> {
+    fn add(&mut self, prefix: &str, parent: &Path) -> Result<(), Error> {
         let dir = parent.join("denylists");
-        for path in ::node::denylists_in(&dir)? {
+        for path in ::node::denylists_in(&dir).map_err(Error::node)? {
             let relative = path.strip_prefix(&dir).unwrap_or(&path).to_string_lossy();
             let name = format!("{prefix}-{}", relative.replace('/', "%2F"));
             self.lists.push((name, read_text(&path)?));
@@ -72,7 +75,7 @@ impl Denylists {
     }
 
     /// Writes the copies into a configuration directory, and checks them.
-    pub(super) async fn copy_to(&self, folder: &Path) -> Result<(), String> {
+    pub(super) async fn copy_to(&self, folder: &Path) -> Result<(), Error> {
         if self.lists.is_empty() {
             return Ok(());
         }
@@ -89,7 +92,7 @@ impl Denylists {
             // Nothing reads these copies, so they do no harm if they stay.
             let _ = fs::remove_dir_all(&copies);
         }
-        checked.map_err(|cause| format!("{cause}; correct Kubo's list"))
+        checked.map_err(advise("correct Kubo's list"))
     }
 }
 

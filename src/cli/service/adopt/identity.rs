@@ -9,14 +9,14 @@ use ::node::swarm_key;
 use cluster_compat::config::{Config, Identity, read_text};
 
 use super::repository::Repository;
-use super::{Leftovers, in_file};
+use super::{Error, Leftovers, in_file};
 
 fn identity_path(config: &Config) -> PathBuf {
     config.embedded.path(&config.folder).join(::node::IDENTITY)
 }
 
 /// Returns the node's identity, if it has one that is not Kubo's.
-fn other_identity(kubo: &Repository, path: &Path) -> Result<Option<Identity>, String> {
+fn other_identity(kubo: &Repository, path: &Path) -> Result<Option<Identity>, Error> {
     if !path.exists() {
         return Ok(None);
     }
@@ -26,37 +26,27 @@ fn other_identity(kubo: &Repository, path: &Path) -> Result<Option<Identity>, St
 }
 
 /// Fails if the node cannot become Kubo's successor.
-pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), String> {
+pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), Error> {
     let node_dir = config.embedded.path(&config.folder);
     let is_same_directory = node_dir
         .canonicalize()
         .is_ok_and(|own| kubo.dir.canonicalize().is_ok_and(|other| own == other));
     if is_same_directory {
-        return Err(format!(
-            "{} is also the directory of the embedded node; move it, or change \
-             ipfs_connector.embedded.folder",
-            kubo.dir.display()
-        ));
+        return Err(Error::SameDirectory(kubo.dir.clone()));
     }
 
-    let own_key =
-        swarm_key::find(&config.embedded, &config.folder).map_err(|cause| cause.to_string())?;
+    let own_key = swarm_key::find(&config.embedded, &config.folder).map_err(Error::node)?;
     if own_key
         .zip(kubo.swarm_key)
         .is_some_and(|(own, other)| own != other)
     {
-        return Err(
-            "the peer and Kubo have different swarm keys; remove the swarm.key that is not wanted"
-                .into(),
-        );
+        return Err(Error::OtherSwarmKey);
     }
 
     match other_identity(kubo, &identity_path(config))? {
-        Some(own) if !config.blockstore.directories.is_empty() => Err(format!(
-            "blockstore.directories belong to the IPFS node {}, so its peer ID cannot change; \
-             use `pin import`",
-            own.id
-        )),
+        Some(own) if !config.blockstore.directories.is_empty() => {
+            Err(Error::OwnedDirectories(own.id))
+        }
         _ => Ok(()),
     }
 }
@@ -67,10 +57,10 @@ pub(super) fn install(
     config: &Config,
     repo: &Repo,
     left: &mut Leftovers,
-) -> Result<usize, String> {
+) -> Result<usize, Error> {
     if let Some(key) = &kubo.swarm_key {
-        swarm_key::save(&config.folder, key)?;
-        swarm_key::require(&config.folder)?;
+        swarm_key::save(&config.folder, key).map_err(Error::node)?;
+        swarm_key::require(&config.folder).map_err(Error::node)?;
     }
 
     let path = identity_path(config);

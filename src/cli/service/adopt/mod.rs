@@ -16,6 +16,7 @@
 mod blocks;
 mod datastore;
 mod denylists;
+mod error;
 mod identity;
 mod kubo_config;
 mod repository;
@@ -34,6 +35,7 @@ use cluster_compat::config::{Config, make_folder, write_private};
 use cluster_compat::go::size;
 
 use self::denylists::Denylists;
+use self::error::{Error, advise, in_file};
 use self::repository::Repository;
 use super::{Context, NAME, help, owner, release_lock, up};
 use crate::cli::exit::{Failure, failed, print, print_error};
@@ -112,29 +114,21 @@ impl Leftovers {
     }
 }
 
-/// Returns a closure for `map_err` that puts a path before an error.
-fn in_file<E: Display>(path: &Path) -> impl FnOnce(E) -> String {
-    move |cause| format!("{}: {cause}", path.display())
-}
-
 /// Runs `job` with the rights of the user who started the program, because Kubo often has a user of
 /// its own.
-fn as_caller<T>(job: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-    owner::as_caller(|| Ok(job())).map_err(|cause| cause.to_string())?
+fn as_caller<T>(job: impl FnOnce() -> Result<T, String>) -> Result<T, Error> {
+    owner::as_caller(|| Ok(job())).map_err(Error::Rights)?
 }
 
 /// Runs `work` on several threads, and returns the first error.
-fn on_threads(
-    n_threads: usize,
-    work: impl Fn() -> Result<(), String> + Sync,
-) -> Result<(), String> {
+fn on_threads(n_threads: usize, work: impl Fn() -> Result<(), Error> + Sync) -> Result<(), Error> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..n_threads)
             .map(|_| std::thread::Builder::new().spawn_scoped(scope, &work))
             .collect();
 
         for thread in threads {
-            let thread = thread.map_err(|cause| format!("starting a thread: {cause}"))?;
+            let thread = thread.map_err(Error::Thread)?;
             thread
                 .join()
                 .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
@@ -159,7 +153,6 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 
 /// It performs blocking I/O, because no other task runs.
 async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Failure> {
-    let fail = |cause: String| Failure::new(OPERATION, cause);
     allow_open_files();
     let config = settings::load(context).await?;
 
@@ -193,16 +186,11 @@ async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Fail
         left.remarks.push(remark);
     }
 
+    // The marker is written only when the blocks are known to fit, because it stops the node.
     make_folder(&node_dir).map_err(fail)?;
     let repo = open_store(&kubo, &config).map_err(fail)?;
     let plan = blocks::Plan::new(&kubo, &repo, flags.bool("delete-blocks")).map_err(fail)?;
     write_private(&marker, if is_new { NEW_PEER } else { "" }).map_err(fail)?;
-
-    let unfinished = |cause: String| {
-        fail(format!(
-            "{cause}. Nothing is lost; repeat the command to continue"
-        ))
-    };
 
     let n_keys = identity::install(&kubo, &config, &repo, &mut left).map_err(unfinished)?;
     plan.copy(&mut left).map_err(unfinished)?;
@@ -211,7 +199,7 @@ async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Fail
     roots::install(&kubo, &repo, &mut left).map_err(unfinished)?;
 
     let stat = repo.stat();
-    repo.stop().map_err(|cause| unfinished(cause.to_string()))?;
+    repo.stop().map_err(unfinished)?;
 
     // A kill can come between the two files.
     if is_new && !(context.service_json().exists() && context.identity_json().exists()) {
@@ -258,6 +246,17 @@ async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Fail
     }
 }
 
+fn fail(cause: impl Display) -> Failure {
+    Failure::new(OPERATION, cause)
+}
+
+/// Reports a step that failed while the marker keeps the node from starting.
+fn unfinished(cause: impl Display) -> Failure {
+    fail(format!(
+        "{cause}. Nothing is lost; repeat the command to continue"
+    ))
+}
+
 /// Explains that the adoption would lose restrictions.
 fn refusal(lost: &[String]) -> String {
     let lines: Vec<String> = lost
@@ -273,7 +272,7 @@ fn refusal(lost: &[String]) -> String {
 
 /// Opens the node's block store without its limit, which is raised afterwards, and without garbage
 /// collection.
-fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
+fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, Error> {
     let mut args = RepoArgs::new(
         &config.embedded,
         config.blockstore.value.clone(),
@@ -286,7 +285,7 @@ fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
         args.max_bytes = u64::MAX / 4;
     }
 
-    let repo = Repo::open(&args).map_err(|cause| cause.to_string())?;
+    let repo = Repo::open(&args)?;
     let is_indexed = repo
         .blocks()
         .health
@@ -294,6 +293,6 @@ fn open_store(kubo: &Repository, config: &Config) -> Result<Repo, String> {
     if is_indexed {
         Ok(repo)
     } else {
-        Err("the node's block index is incomplete; run `blockstore rebuild-index`".into())
+        Err(Error::IncompleteIndex)
     }
 }

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 
 use super::datastore::Datastore;
 use super::kubo_config::KuboConfig;
-use super::{Leftovers, as_caller, in_file};
+use super::{Error, Leftovers, advise, as_caller, in_file};
 use crate::daemon::lock::Lock;
 
 /// The repository versions from Kubo 0.12, which first stored blocks by their multihash, to Kubo
 /// 0.42.
-const VERSIONS: std::ops::RangeInclusive<u32> = 12..=18;
+pub(super) const VERSIONS: std::ops::RangeInclusive<u32> = 12..=18;
 
 const LOCK: &str = "repo.lock";
 
@@ -39,13 +39,12 @@ pub(super) struct Repository {
 struct RepoLock(Option<Lock>);
 
 impl RepoLock {
-    fn take(dir: &Path) -> Result<Self, String> {
+    fn take(dir: &Path) -> Result<Self, Error> {
         if rustix::fs::access(dir, Access::WRITE_OK).is_err() {
             return Ok(Self(None));
         }
 
-        let lock =
-            Lock::take_file(dir, LOCK).map_err(|cause| format!("{cause}; stop Kubo first"))?;
+        let lock = Lock::take_file(dir, LOCK).map_err(advise("stop Kubo first"))?;
         // A kill leaves the file behind, and Kubo's user must be able to open it. Only root needs
         // this and can do it.
         if let Ok(owner) = dir.metadata() {
@@ -58,14 +57,14 @@ impl RepoLock {
 impl Drop for RepoLock {
     fn drop(&mut self) {
         // A lock file that stays behind is harmless.
-        let _ = as_caller(|| self.0.take().map_or(Ok(()), Lock::release));
+        let _ = as_caller(|| Ok(self.0.take().map(Lock::release)));
     }
 }
 
 impl Repository {
     /// Locks the repository, and reads everything but its blocks. `scratch` is a directory for
     /// temporary files.
-    pub(super) fn open(dir: &Path, scratch: &Path, left: &mut Leftovers) -> Result<Self, String> {
+    pub(super) fn open(dir: &Path, scratch: &Path, left: &mut Leftovers) -> Result<Self, Error> {
         check_version(dir)?;
         let (blocks, datastore) = layout(&read_json(&dir.join("datastore_spec"))?)?;
 
@@ -82,16 +81,13 @@ impl Repository {
             folder: dir.to_owned(),
             ..Embedded::default()
         };
-        let swarm_key = swarm_key::find(&as_node, dir).map_err(|cause| cause.to_string())?;
+        let swarm_key = swarm_key::find(&as_node, dir).map_err(Error::node)?;
 
         let _lock = RepoLock::take(dir)?;
-        let mut _store = gostore::Store::open(&dir.join(datastore), scratch).map_err(|error| {
-            match error.fault {
-                gostore::Fault::Locked => {
-                    format!("{} is locked; stop Kubo first", error.path.display())
-                }
-                _ => error.to_string(),
-            }
+        let opened = gostore::Store::open(&dir.join(datastore), scratch);
+        let mut _store = opened.map_err(|error| match error.fault {
+            gostore::Fault::Locked => Error::Locked(error.path),
+            _ => error.into(),
         })?;
 
         let names: Vec<_> = keys
@@ -116,10 +112,10 @@ impl Repository {
 }
 
 /// Returns the IPNS keys that the node can use. The others are left over.
-fn read_keys(dir: &Path, left: &mut Leftovers) -> Result<Vec<(String, PrivateKey)>, String> {
+fn read_keys(dir: &Path, left: &mut Leftovers) -> Result<Vec<(String, PrivateKey)>, Error> {
     let keystore = Keystore::new(dir);
     let mut keys = Vec::new();
-    for name in keystore.names().map_err(|cause| cause.to_string())? {
+    for name in keystore.names().map_err(Error::node)? {
         match keystore.get(&name) {
             Ok(key) => keys.extend(key.map(|key| (name, key))),
             Err(cause) => left.lose(format!("the IPNS key {name:?}: {cause}")),
@@ -129,9 +125,9 @@ fn read_keys(dir: &Path, left: &mut Leftovers) -> Result<Vec<(String, PrivateKey
 }
 
 /// Fails unless `dir` is a repository of one of the supported versions.
-fn check_version(dir: &Path) -> Result<(), String> {
-    let text = read(&dir.join("version"))
-        .map_err(|cause| format!("{cause}; give the directory of Kubo's repository"))?;
+fn check_version(dir: &Path) -> Result<(), Error> {
+    let text =
+        read(&dir.join("version")).map_err(advise("give the directory of Kubo's repository"))?;
     let version = text.trim();
     if version
         .parse::<u32>()
@@ -140,23 +136,20 @@ fn check_version(dir: &Path) -> Result<(), String> {
         return Ok(());
     }
 
-    Err(format!(
-        "the repository has version {version:?}, but only {VERSIONS:?} can be read; migrate an \
-         older one with Kubo, or use `pin import`"
-    ))
+    Err(Error::Version(version.to_owned()))
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read(path: &Path) -> Result<String, Error> {
     fs::read_to_string(path).map_err(in_file(path))
 }
 
-fn read_json(path: &Path) -> Result<Value, String> {
+fn read_json(path: &Path) -> Result<Value, Error> {
     serde_json::from_str(&read(path)?).map_err(in_file(path))
 }
 
 /// Returns the paths of the blocks and of the other data, if `datastore_spec` describes flatfs with
 /// LevelDB.
-fn layout(spec: &Value) -> Result<(String, String), String> {
+fn layout(spec: &Value) -> Result<(String, String), Error> {
     let mounts = spec["mounts"]
         .as_array()
         .map_or(std::slice::from_ref(spec), Vec::as_slice);
@@ -174,15 +167,8 @@ fn layout(spec: &Value) -> Result<(String, String), String> {
         return Ok((blocks, datastore));
     }
 
-    let kinds: Vec<&str> = mounts
-        .iter()
-        .map(|mount| mount["type"].as_str().unwrap_or("unknown"))
-        .collect();
-    Err(format!(
-        "the repository's datastore is {}, but only flatfs with levelds can be adopted; start \
-         Kubo, and use `ipfs-cluster-ctl pin import`",
-        kinds.join(" with ")
-    ))
+    let kind_of = |mount: &Value| mount["type"].as_str().unwrap_or("unknown").to_owned();
+    Err(Error::Layout(mounts.iter().map(kind_of).collect()))
 }
 
 #[cfg(test)]
@@ -202,11 +188,13 @@ mod tests {
         assert!(
             layout(&mounts("s3ds"))
                 .unwrap_err()
+                .to_string()
                 .contains("is s3ds with levelds")
         );
         assert!(
             layout(&json!({"path": "p", "type": "pebbleds"}))
                 .unwrap_err()
+                .to_string()
                 .contains("is pebbleds")
         );
     }

@@ -24,21 +24,23 @@ pub(super) fn is_empty_directory(cid: &Cid) -> bool {
 
 /// Stores the pins and the MFS root in the node. One that lacks blocks is stored too, so that the
 /// node fetches them.
-pub(super) fn install(kubo: &Repository, repo: &Repo, left: &mut Leftovers) -> Result<(), String> {
+pub(super) fn install(
+    kubo: &Repository,
+    repo: &Repo,
+    left: &mut Leftovers,
+) -> Result<(), super::Error> {
     let pins = Mutex::new(kubo.data.pins.iter());
     on_threads(N_WRITERS, || {
         let mut shared = std::iter::from_fn(|| pins.lock().next());
-        shared
-            .try_for_each(|(cid, pin)| add_pin(repo, *cid, pin))
-            .map_err(|cause| cause.to_string())
+        Ok(shared.try_for_each(|(cid, pin)| add_pin(repo, *cid, pin))?)
     })?;
 
     let mfs = kubo.data.mfs_root.filter(|root| !is_empty_directory(root));
     if let Some(root) = mfs {
-        set_mfs(repo, root, left).map_err(|cause| cause.to_string())?;
+        set_mfs(repo, root, left)?;
     }
 
-    let lacking = incomplete(kubo, mfs, repo).map_err(|cause| cause.to_string())?;
+    let lacking = incomplete(kubo, mfs, repo)?;
     if !lacking.is_empty() {
         // The store keeps this request, so the node reports and repairs the pins when it starts.
         repo.blocks().health.request_pin_check();

@@ -13,7 +13,7 @@ use super::super::storage::LIMIT_VARIABLE;
 use super::repository::Repository;
 use super::roots::is_empty_directory;
 use super::translate::{Adopter, Translation, embedded, network, translate};
-use super::{Leftovers, OPERATION, denylists};
+use super::{Leftovers, OPERATION, denylists, fail};
 use crate::cli::exit::{Failure, failed};
 
 /// The copy of `service.json` with which a peer can go back to Kubo.
@@ -87,7 +87,6 @@ pub(super) async fn switch(
     has_denylists: bool,
     left: &mut Leftovers,
 ) -> Result<(), Failure> {
-    let fail = |cause: String| Failure::new(OPERATION, cause);
     let path = context.service_json();
     let mut text = read_text(&path).map_err(fail)?;
     let config = load(context).await?;

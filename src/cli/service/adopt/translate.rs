@@ -3,7 +3,7 @@
 //! A value that the peer's operator has changed is kept. No line quotes a secret.
 
 use cluster_compat::config::{
-    Config, Consensus, Embedded, Engine, Env, Import, NodeNetwork, with_value,
+    Config, Consensus, Embedded, Engine, Env, Error, Import, NodeNetwork, with_value,
 };
 use cluster_compat::go::time::Duration;
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
@@ -162,10 +162,10 @@ impl Translator<'_> {
     }
 
     /// Returns the peer's configuration after a change, or why that would be invalid.
-    fn with_change(&self, path: KeyPath, value: &Value) -> Result<Value, String> {
+    fn with_change(&self, path: KeyPath, value: &Value) -> Result<Value, Error> {
         let text = with_value(&self.own.to_string(), &path, &value.to_string()).unwrap_or_default();
         let config = Config::parse(&text, &self.peer.config.folder, &Env::default());
-        config.map(to_value).map_err(|cause| cause.to_string())
+        config.map(to_value)
     }
 
     /// Returns the usable addresses of one of Kubo's lists, and adds a remark about the others.

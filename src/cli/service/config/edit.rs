@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cluster_compat::config::{Config, Env, Setting, with_value};
+use cluster_compat::config::{Config, Env, Error, Setting, with_value};
 use serde_json::Value;
 
 use super::keys::{Target, below, lookup};
@@ -22,11 +22,10 @@ impl Draft<'_> {
     }
 
     /// Loads the text as a starting peer would.
-    pub(super) fn load(&self, env: &Env) -> Result<Config, String> {
+    pub(super) fn load(&self, env: &Env) -> Result<Config, Error> {
         // The loader logs its errors, which would be misleading for an unfinished draft.
         let silent = tracing::subscriber::NoSubscriber::new();
         tracing::subscriber::with_default(silent, || Config::parse(&self.text, self.folder, env))
-            .map_err(|cause| cause.to_string())
     }
 
     /// Adds the missing objects on the way to a setting.

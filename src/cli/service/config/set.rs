@@ -1,5 +1,7 @@
 //! `config set`: checks a change as a whole, saves it, and says what to do next.
 
+use std::fmt::Display;
+
 use cluster_compat::config::{Config, Consensus, Engine, Env, Setting, display_source};
 use cluster_types::text;
 use libp2p::multiaddr::Protocol;
@@ -56,6 +58,7 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
     };
 
     let new = apply(&old, &assignments, &defaults, is_forced(run))?;
+    // The file must be valid alone too, because the peer may start without these variables.
     let (saved, _) = validate(&old, &new, &Env::default(), is_forced(run))?;
     let (effective, warnings) = validate(&old, &new, &context.env, is_forced(run))
         .map_err(|cause| format!("with the CLUSTER_* environment variables, {cause}"))?;
@@ -74,7 +77,7 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
     report.notes.dedup();
     report.notes.extend(warnings);
 
-    let is_running = Lock::is_held(folder)?;
+    let is_running = Lock::is_held(folder).map_err(|cause| cause.to_string())?;
     let has_changed = new.text != old.text;
     if has_changed {
         file::replace(&path, &new.text).map_err(unwritable)?;
@@ -180,14 +183,14 @@ fn validate(
     env: &Env,
     is_forced: bool,
 ) -> Result<(Config, Vec<String>), String> {
-    let invalid = |cause| {
+    let invalid = |cause: &dyn Display| {
         format!(
             "{cause}\nNothing was saved. Correct the value, or set related keys in one command, \
              as in `config set cluster.replication_factor_min 2 cluster.replication_factor_max 2`."
         )
     };
-    let config = new.load(env).map_err(invalid)?;
-    check_sections(&config).map_err(|failure| invalid(failure.line))?;
+    let config = new.load(env).map_err(|cause| invalid(&cause))?;
+    check_sections(&config).map_err(|failure| invalid(&failure.line))?;
 
     let warnings = access::check(old.load(env).ok().as_ref(), &config, is_forced)?;
     Ok((config, warnings))
@@ -265,7 +268,7 @@ fn remote_advice(config: &Config) -> Option<String> {
 
 /// Fails for a file that is not UTF-8, because saving it would replace the other characters.
 fn read_whole_text(path: &std::path::Path) -> Result<String, String> {
-    let bytes = text::read_file(path)?;
+    let bytes = text::read_file(path).map_err(|cause| cause.to_string())?;
     if let Some(line) = text::first_invalid_line(&bytes) {
         let path = path.display();
         return Err(format!(

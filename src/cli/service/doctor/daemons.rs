@@ -6,7 +6,7 @@ use cluster_compat::client::RestClient;
 use cluster_compat::config::Config;
 use cluster_compat::types::{Id, Multiaddr, PeerId};
 use futures::StreamExt as _;
-use kubo::Link;
+use kubo::ConnectionState;
 use tokio::time::{sleep, timeout};
 
 use super::members::{MAX_ADDRS, MAX_CONCURRENT_MEMBERS};
@@ -62,23 +62,23 @@ async fn connection(
 ) -> Finding {
     let addrs = &addrs[..addrs.len().min(MAX_ADDRS)];
     match timeout(CONNECTION_TIMEOUT, ipfs.test_connection(&daemon, addrs)).await {
-        Ok(Link::Works) => Finding::ok(
+        Ok(ConnectionState::Works) => Finding::ok(
             "network",
             format!("the IPFS node is connected to that of {peer}"),
         ),
-        Ok(Link::Broken(fault)) => Finding::failure(
+        Ok(ConnectionState::Broken(fault)) => Finding::failure(
             "network",
             format!("the IPFS node cannot connect to that of {peer}: {fault}"),
             "Open the IPFS port (4001 by default) between the machines, and run doctor on both. In \
              a private cluster, give every member the same swarm.key and restart it: a public node \
              serves the content to anyone.",
         ),
-        Ok(Link::Stalled) => Finding::warning(
+        Ok(ConnectionState::Stalled) => Finding::warning(
             "network",
             format!("the IPFS node is connected to that of {peer}, but a ping has timed out"),
             "The connection is congested, or has just broken. Run doctor again in a minute.",
         ),
-        Ok(Link::Unknown) | Err(_) => Finding::warning(
+        Ok(ConnectionState::Unknown) | Err(_) => Finding::warning(
             "network",
             format!("the IPFS node has not tested its connection to that of {peer}"),
             "Check that the node responds, and that its API permits swarm/connect and ping.",

@@ -9,7 +9,8 @@ use cluster_compat::config::Config;
 use node::{ConnectivityStatus, DhtState};
 use tokio::time::timeout;
 
-use super::{Finding, local};
+use super::Finding;
+use super::local::{self, DaemonError};
 
 /// Timeout of a request to the node.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,14 +30,12 @@ pub(super) async fn check(config: &Config) -> Vec<Finding> {
 }
 
 /// Returns a client of the embedded node, and the node's status.
-pub(super) async fn status(config: &Config) -> Result<(kubo::Client, ConnectivityStatus), String> {
-    let client =
-        kubo::Client::new(&local::daemon_settings(config)).map_err(|cause| cause.to_string())?;
-
-    let status = timeout(TIMEOUT, client.call(ConnectivityStatus::COMMAND))
-        .await
-        .map_err(|_| format!("timeout after {} s", TIMEOUT.as_secs()))?
-        .map_err(|cause| cause.to_string())?;
+pub(super) async fn status(
+    config: &Config,
+) -> Result<(kubo::Client, ConnectivityStatus), DaemonError> {
+    let client = kubo::Client::new(&local::daemon_settings(config))?;
+    let status = timeout(TIMEOUT, client.call(ConnectivityStatus::COMMAND)).await;
+    let status = status.map_err(|_| DaemonError::Timeout(TIMEOUT))??;
     Ok((client, status))
 }
 
@@ -81,6 +80,6 @@ fn findings(status: &ConnectivityStatus) -> Vec<Finding> {
 /// Makes a warning from the node's sentences, of which the first is the problem and the others are
 /// its remedy.
 fn warning(lead: &str, sentences: &str) -> Finding {
-    let (problem, fix) = sentences.split_once(". ").unwrap_or((sentences, ""));
+    let (problem, fix) = ConnectivityStatus::split_remedy(sentences);
     Finding::warning("network", format!("{lead}{problem}."), fix)
 }

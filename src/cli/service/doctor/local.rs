@@ -129,12 +129,7 @@ fn free_ports(config: &Config) -> Finding {
         return Finding::ok("ports", "the peer's ports are free");
     };
 
-    // The error names the port in its first line, and then suggests free ones.
-    let conflict = conflict.to_string();
-    let (text, fix) = conflict
-        .split_once('\n')
-        .unwrap_or((&conflict, "Choose a free port."));
-    Finding::failure("ports", text, fix)
+    Finding::failure("ports", conflict.headline().to_string(), conflict.advice)
 }
 
 /// Checks the directories of the database and of the embedded node.
@@ -290,12 +285,19 @@ async fn embedded_node(config: &Config) -> Vec<Finding> {
     storage("the embedded IPFS node", &fix, &stat)
 }
 
-async fn repository(settings: &IpfsHttp) -> Result<IpfsRepoStat, String> {
-    let client = kubo::Client::new(settings).map_err(|cause| cause.to_string())?;
-    match tokio::time::timeout(DAEMON_TIMEOUT, client.repo_stat()).await {
-        Ok(stat) => stat.map_err(|cause| cause.to_string()),
-        Err(_) => Err(format!("timeout after {} s", DAEMON_TIMEOUT.as_secs())),
-    }
+/// Why the IPFS daemon has not answered a request.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DaemonError {
+    #[error(transparent)]
+    Failed(#[from] kubo::Error),
+    #[error("timeout after {} s", .0.as_secs())]
+    Timeout(Duration),
+}
+
+async fn repository(settings: &IpfsHttp) -> Result<IpfsRepoStat, DaemonError> {
+    let client = kubo::Client::new(settings)?;
+    let stat = tokio::time::timeout(DAEMON_TIMEOUT, client.repo_stat()).await;
+    Ok(stat.map_err(|_| DaemonError::Timeout(DAEMON_TIMEOUT))??)
 }
 
 /// Returns the advice for a repository that is limited by `setting`.

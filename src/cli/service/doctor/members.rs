@@ -2,6 +2,7 @@
 //! agree with its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::time::Duration;
 
 use cluster_compat::client::{Options, RestClient};
@@ -72,6 +73,7 @@ pub(super) async fn check(config: &Config, own_id: PeerId, is_running: bool, rep
     add_addrs(&mut members, addrs).await;
     members.remove(&own_id);
     if let Some(mismatch) = view.as_ref().and_then(|view| view.mismatch.as_ref()) {
+        // The problem has no list of its peers, but its message quotes their IDs.
         members.retain(|peer, _| !mismatch.contains(&peer.to_string()));
         report.add([other_cluster_name(config, mismatch)]);
     }
@@ -168,10 +170,13 @@ async fn ask_peer_or_warn(config: &Config, report: &mut Report) -> Option<(RestC
 
 /// Asks the running peer through its REST API, with credentials from the configuration. Reports its
 /// readiness.
-async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, View), String> {
+async fn ask_peer(
+    config: &Config,
+    report: &mut Report,
+) -> Result<(RestClient, View), Box<dyn Error>> {
     let rest = &config.restapi;
     if !rest.present || rest.tls_paths(&config.folder).is_some() {
-        return Err("it is off or needs TLS".to_owned());
+        return Err("it is off or needs TLS".into());
     }
 
     let credentials = rest.basic_auth_credentials.iter().flatten().next();
@@ -195,21 +200,19 @@ async fn ask_peer(config: &Config, report: &mut Report) -> Result<(RestClient, V
 
     match client.check_ready().await {
         Ok(()) => report.add([Finding::ok("peer", "it is ready for requests")]),
-        Err(cause) if cause.code == 503 && cause.message.contains(NEVER_SYNCED) => {
-            report.add([Finding::failure(
-                "peer",
-                format!("it is not ready for requests: {cause}"),
+        Err(cause) if cause.code == 503 => {
+            // The readiness check responds with only a text, whose constant the peer shares.
+            let fix = if cause.message.contains(NEVER_SYNCED) {
                 "Start a trusted member that has the pinset. If there is none, run \
-             \"ipfs-cluster-ctl health assume-synced\".",
-            )]);
+                 \"ipfs-cluster-ctl health assume-synced\"."
+            } else {
+                "If the peer has just started, try again in a minute. Otherwise see the other \
+                 findings and its log."
+            };
+            let text = format!("it is not ready for requests: {cause}");
+            report.add([Finding::failure("peer", text, fix)]);
         }
-        Err(cause) if cause.code == 503 => report.add([Finding::failure(
-            "peer",
-            format!("it is not ready for requests: {cause}"),
-            "If the peer has just started, try again in a minute. Otherwise see the other \
-             findings and its log.",
-        )]),
-        Err(cause) => return Err(cause.message),
+        Err(cause) => return Err(cause.message.into()),
     }
 
     let (id, pings) = tokio::join!(client.id(), client.metrics("ping"));

@@ -167,7 +167,7 @@ async fn examine(context: &Context, cid: Option<Cid>, report: &mut Report) {
         Err(cause) => {
             report.add([Finding::failure(
                 "peer",
-                cause,
+                cause.to_string(),
                 "Run doctor as the user that runs the peer.",
             )]);
             return;

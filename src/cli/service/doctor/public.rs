@@ -1,6 +1,9 @@
 //! `doctor --cid`: checks step by step whether the public can find a block and fetch it from this
 //! peer's node.
 
+use std::error::Error;
+use std::fmt::Display;
+
 use cluster_compat::config::{Config, Embedded};
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::future::join_all;
@@ -52,9 +55,7 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
         Err(cause) => {
             report.add([no_dht(cause)]);
             let filtered = config.network.filtered_ranges().map_err(no_dht)?;
-            let visitor = Visitor::alone(filtered)
-                .await
-                .map_err(|cause| no_dht(cause.to_string()))?;
+            let visitor = Visitor::alone(filtered).await.map_err(no_dht)?;
             (visitor, Sighting::default())
         }
     };
@@ -78,7 +79,7 @@ async fn steps(config: &Config, cid: Cid, report: &mut Report) -> Result<(), Fin
     Ok(())
 }
 
-fn no_dht(cause: String) -> Finding {
+fn no_dht(cause: impl Display) -> Finding {
     let text = format!("cannot use the public DHT: {cause}");
     Finding::failure("dht", text, CHECK_THE_NETWORK)
 }
@@ -130,16 +131,11 @@ async fn search(
     peer: PeerId,
     status: &ConnectivityStatus,
     report: &mut Report,
-) -> Result<(Visitor, Sighting), String> {
+) -> Result<(Visitor, Sighting), Box<dyn Error>> {
     let entries = [&status.bootstrap[..], &status.saved[..]].concat();
     let filtered = config.network.filtered_ranges()?;
-    let visitor = Visitor::join(&entries, peer, filtered)
-        .await
-        .map_err(|cause| cause.to_string())?;
-    let mut record = visitor
-        .find_record(&cid, peer)
-        .await
-        .map_err(|cause| cause.to_string())?;
+    let visitor = Visitor::join(&entries, peer, filtered).await?;
+    let mut record = visitor.find_record(&cid, peer).await?;
     report.add([
         Finding::ok(
             "dht",
@@ -170,11 +166,7 @@ async fn search(
     }
 
     if record.addrs.is_empty() {
-        record.addrs = visitor
-            .find_peer(peer)
-            .await
-            .map_err(|cause| cause.to_string())?
-            .addrs;
+        record.addrs = visitor.find_peer(peer).await?.addrs;
     }
     Ok((visitor, record))
 }
@@ -196,19 +188,16 @@ fn provider_record(record: &Sighting, cid: Cid) -> Finding {
     Finding::failure("record", format!("the CID is not announced: {text}"), fix)
 }
 
+fn down(cause: impl Display) -> Finding {
+    let text = format!("this check needs a running embedded IPFS node: {cause}");
+    let fix = "Start the peer, and run doctor as its user.";
+    Finding::failure("daemon", text, fix)
+}
+
 /// Returns the peer ID and the status of the node, if it runs, is public and stores the block.
 async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, ConnectivityStatus), Finding> {
-    let down = |cause: String| {
-        let text = format!("this check needs a running embedded IPFS node: {cause}");
-        Finding::failure(
-            "daemon",
-            text,
-            "Start the peer, and run doctor as its user.",
-        )
-    };
-
     if local::node_socket(config).is_none() {
-        return Err(down("the peer has none".to_owned()));
+        return Err(down("the peer has none"));
     }
     let (client, status) = dht::status(config).await.map_err(down)?;
 
@@ -222,10 +211,7 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
         return Err(Finding::failure("network", text, fix));
     }
 
-    let has_block = client
-        .has_block(cid)
-        .await
-        .map_err(|cause| down(cause.to_string()))?;
+    let has_block = client.has_block(cid).await.map_err(down)?;
     if !has_block {
         let fix = format!(
             "Pin it, or run this check on a peer that `ipfs-cluster-ctl status {cid}` shows as \
@@ -238,12 +224,9 @@ async fn examine_node(config: &Config, cid: &Cid) -> Result<(PeerId, Connectivit
         ));
     }
 
-    let id: serde_json::Value = client
-        .call("id")
-        .await
-        .map_err(|cause| down(cause.to_string()))?;
+    let id: serde_json::Value = client.call("id").await.map_err(down)?;
     let peer = id["ID"].as_str().and_then(|text| text.parse().ok());
-    let peer = peer.ok_or_else(|| down("it reports no peer ID".to_owned()))?;
+    let peer = peer.ok_or_else(|| down("it reports no peer ID"))?;
     Ok((peer, status))
 }
 
