@@ -31,6 +31,7 @@ mod names;
 pub(crate) mod observe_http;
 mod peerstore;
 pub(crate) mod salvage;
+pub(crate) mod service_json;
 mod shares;
 
 pub mod notify;

@@ -2,10 +2,12 @@
 
 use std::error::Error;
 
-use cluster_compat::config::{Config, read_text, with_connector_value, write_private};
+use cluster_compat::config::{Config, with_connector_value, write_private};
 use cluster_compat::types::Privacy;
 use node::{Node, swarm_key};
 use tracing::{info, warn};
+
+use super::service_json::read_to_rewrite;
 
 /// Returns what the peer knows about its daemon. For an external daemon, that is what the operator
 /// has stated.
@@ -45,6 +47,6 @@ pub(super) fn record(config: &Config) {
 
 fn set_private(config: &Config) -> Result<(), Box<dyn Error>> {
     let path = config.folder.join("service.json");
-    let text = with_connector_value(&read_text(&path)?, "network", "private", "true");
+    let text = with_connector_value(&read_to_rewrite(&path)?, "network", "private", "true");
     Ok(write_private(&path, &text.ok_or("it comes from a URL")?)?)
 }

@@ -8,11 +8,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use cluster_compat::config::{
-    Config, Env, display_source, is_domain, read_text, with_connector_value, write_private,
+    Config, Env, display_source, is_domain, with_connector_value, write_private,
 };
 use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use serde_json::{Value, json};
+
+use crate::daemon::service_json::read_to_rewrite;
 
 /// The global option that keeps the secrets of shares out of Caddy's log of failed requests.
 const HIDE_SHARES: &str = "\tlog default {\n\
@@ -218,7 +220,7 @@ impl Domain {
             ("network", "address_filters", json!(network.address_filters)),
         ];
 
-        let mut text = read_text(path).map_err(|cause| cause.to_string())?;
+        let mut text = read_to_rewrite(path).map_err(|cause| cause.to_string())?;
         for (component, key, value) in &values {
             let Some(changed) = with_connector_value(&text, component, key, &value.to_string())
             else {
@@ -322,7 +324,7 @@ mod tests {
         );
         assert_eq!(printed.matches("reverse_proxy").count(), 2);
 
-        let text = read_text(&path).unwrap();
+        let text = std::fs::read_to_string(&path).unwrap();
         let mut saved = Config::parse(&text, dir.path(), &env).unwrap();
         assert!(saved.network.cluster_only_gateway && dir.path().join(DENYLISTS).is_dir());
         assert_eq!(saved.network.value, config.network.value);
@@ -332,7 +334,10 @@ mod tests {
         );
         saved.network.address_filters.clear();
         domain.apply(&mut saved, &path, &env).unwrap();
-        assert!(saved.network.address_filters.is_empty() && read_text(&path).unwrap() == text);
+        assert!(
+            saved.network.address_filters.is_empty()
+                && std::fs::read_to_string(&path).unwrap() == text
+        );
         assert!(Domain::parse("a.example {").is_err());
 
         for name in ["new.example.org", "ipfs.example.org"] {

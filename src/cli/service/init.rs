@@ -13,6 +13,7 @@ use super::{Context, prompt, release_lock};
 use crate::cli::exit::{Failure, failed, print_error};
 use crate::cli::table::Run;
 use crate::daemon::database_marker;
+use crate::daemon::service_json::read_to_rewrite;
 
 pub(super) fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     let consensus = match run.flags.string("consensus") {
@@ -58,7 +59,8 @@ fn replace(
     input: &mut impl BufRead,
 ) -> Result<(), Failure> {
     if run.flags.bool("convert") {
-        return convert(context, run, kind, &flat_text(context)?);
+        require_flat(context)?;
+        return convert(context, run, kind);
     }
     if run.flags.bool("force") {
         return start_over(context, run, kind, input);
@@ -67,14 +69,14 @@ fn replace(
         return write(context, run, kind, input);
     }
 
-    if let Ok(text) = flat_text(context)
+    if require_flat(context).is_ok()
         && run.args.is_empty()
         && prompt::confirm(
             "The configuration file is from a version 0.0.x. Convert it?",
             input,
         ) == Ok(true)
     {
-        return convert(context, run, kind, &text);
+        return convert(context, run, kind);
     }
 
     let question = "The configuration file will be overwritten. Continue?";
@@ -100,14 +102,14 @@ fn start_over(
     raft::forget_members(&context.folder).map_err(failed("removing raft-member.json"))
 }
 
-/// Reads `service.json`, and fails unless it has the flat layout of versions 0.0.x.
-fn flat_text(context: &Context) -> Result<String, Failure> {
+/// Fails unless `service.json` has the flat layout of versions 0.0.x.
+fn require_flat(context: &Context) -> Result<(), Failure> {
     let operation = "converting the configuration";
     let path = context.service_json();
     let text = read_text(&path).map_err(failed(operation))?;
 
     if flat::is_flat(&text) {
-        Ok(text)
+        Ok(())
     } else {
         Err(Failure::new(
             operation,
@@ -118,13 +120,9 @@ fn flat_text(context: &Context) -> Result<String, Failure> {
 
 /// Converts a 0.0.x configuration to the current layout. The old file is kept as
 /// `service.json.0.0`.
-fn convert(
-    context: &Context,
-    run: &Run,
-    kind: (Consensus, Engine),
-    text: &str,
-) -> Result<(), Failure> {
+fn convert(context: &Context, run: &Run, kind: (Consensus, Engine)) -> Result<(), Failure> {
     let operation = "converting the configuration";
+    let text = &read_to_rewrite(&context.service_json()).map_err(failed(operation))?;
     let mut converted = flat::convert(text, kind, &context.folder).map_err(failed(operation))?;
     let config = &mut converted.config;
     if run.flags.bool("embedded") {

@@ -22,6 +22,8 @@ mod owner;
 mod peer_directories;
 mod process_list;
 mod prompt;
+#[cfg(test)]
+mod rewrite_tests;
 mod run;
 mod shell;
 mod state;

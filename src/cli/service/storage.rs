@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use cluster_compat::config::{
-    Config, display_source, read_text, with_storage_limit, write_private,
-};
+use cluster_compat::config::{Config, display_source, with_storage_limit, write_private};
 use cluster_compat::go::size;
+
+use crate::daemon::service_json::read_to_rewrite;
 
 /// The environment variable that overrides the saved limit.
 pub(super) const LIMIT_VARIABLE: &str = "CLUSTER_EMBEDDED_STORAGEMAXBYTES";
@@ -86,7 +86,7 @@ pub(super) fn change(
         return Ok(None);
     }
 
-    let text = read_text(path).map_err(|cause| cause.to_string())?;
+    let text = read_to_rewrite(path).map_err(|cause| cause.to_string())?;
     let text = with_storage_limit(&text, bytes).ok_or_else(|| {
         format!(
             "--storage cannot change the limit, because the configuration comes from {}; change \

@@ -42,6 +42,7 @@ use crate::cli::exit::{Failure, failed, print, print_error};
 use crate::cli::paths;
 use crate::cli::table::{Command, Flag, Run, Values};
 use crate::daemon::allow_open_files;
+use crate::daemon::service_json::read_to_rewrite;
 
 const OPERATION: &str = "adopting Kubo's repository";
 
@@ -155,6 +156,10 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
 async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Failure> {
     allow_open_files();
     let config = settings::load(context).await?;
+    if context.service_json().exists() {
+        // The file is rewritten last. A refusal at that point would leave the node unable to start.
+        read_to_rewrite(&context.service_json()).map_err(fail)?;
+    }
 
     let mut left = Leftovers::default();
     let kubo = as_caller(|| Repository::open(dir, &context.folder, &mut left)).map_err(fail)?;

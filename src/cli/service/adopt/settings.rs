@@ -1,9 +1,7 @@
 //! Switches the peer's configuration to the embedded node, with Kubo's settings and denylists.
 
 use ::node::swarm_key;
-use cluster_compat::config::{
-    Config, ProvideStrategy, display_source, read_text, with_value, write_private,
-};
+use cluster_compat::config::{Config, ProvideStrategy, display_source, with_value, write_private};
 use cluster_compat::go::size;
 use cluster_compat::http::cors::NO_ORIGIN;
 use serde_json::json;
@@ -15,6 +13,7 @@ use super::roots::is_empty_directory;
 use super::translate::{Adopter, Translation, embedded, network, translate};
 use super::{Leftovers, OPERATION, denylists, fail};
 use crate::cli::exit::{Failure, failed};
+use crate::daemon::service_json::read_to_rewrite;
 
 /// The copy of `service.json` with which a peer can go back to Kubo.
 const BACKUP: &str = "service.json.kubo";
@@ -88,7 +87,7 @@ pub(super) async fn switch(
     left: &mut Leftovers,
 ) -> Result<(), Failure> {
     let path = context.service_json();
-    let mut text = read_text(&path).map_err(fail)?;
+    let mut text = read_to_rewrite(&path).map_err(fail)?;
     let config = load(context).await?;
 
     // The first change creates the section that selects the embedded node.

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use cluster_compat::config::{Config, Consensus, Engine, Env, Setting, display_source};
-use cluster_types::text;
 use libp2p::multiaddr::Protocol;
 use serde_json::Value;
 
@@ -17,6 +16,7 @@ use crate::cli::service::run::check_sections;
 use crate::cli::table::Run;
 use crate::daemon::exposure::needs_credentials;
 use crate::daemon::lock::Lock;
+use crate::daemon::service_json::read_to_rewrite;
 
 const USAGE: &str = "give a value after each key, as in `config set cluster.peername nas`";
 
@@ -53,7 +53,7 @@ pub(super) fn change(context: &Context, run: &Run) -> Result<Report, String> {
     let unwritable = |cause| format!("cannot replace {}: {cause}", path.display());
     let _lock = file::lock(folder).map_err(unwritable)?;
     let old = Draft {
-        text: read_whole_text(&path)?,
+        text: read_to_rewrite(&path).map_err(|cause| cause.to_string())?,
         folder,
     };
 
@@ -264,28 +264,4 @@ fn remote_advice(config: &Config) -> Option<String> {
         "Port {port} uses {encryption}, and needs a token from `ipfs-cluster-ctl token create`:\n  \
          ipfs-cluster-ctl --host {scheme}://MACHINE:{port} --token TOKEN health summary"
     ))
-}
-
-/// Fails for a file that is not UTF-8, because saving it would replace the other characters.
-fn read_whole_text(path: &std::path::Path) -> Result<String, String> {
-    let bytes = text::read_file(path).map_err(|cause| cause.to_string())?;
-    if let Some(line) = text::first_invalid_line(&bytes) {
-        let path = path.display();
-        return Err(format!(
-            "{path}: line {line} is not UTF-8; save the file as UTF-8"
-        ));
-    }
-    Ok(String::from_utf8_lossy_owned(bytes))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn latin1_file_is_not_rewritten() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, b"{\n\"peername\": \"B\xfcro\"}").unwrap();
-
-        let refusal = super::read_whole_text(file.path()).unwrap_err();
-        assert!(refusal.ends_with("line 2 is not UTF-8; save the file as UTF-8"));
-    }
 }
