@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
@@ -84,23 +84,39 @@ pub fn decode(bytes: Vec<u8>, file: &str) -> String {
     String::from_utf8_lossy_owned(text)
 }
 
+/// A failure of [`read_file`].
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadError {
+    #[error("{}", go_error("open", .0, .1))]
+    Open(PathBuf, io::Error),
+    #[error("{}", go_error("read", .0, .1))]
+    Read(PathBuf, io::Error),
+    #[error("read {}: more than {MAX_FILE_BYTES} bytes", .0.display())]
+    TooLarge(PathBuf),
+    #[error("{}, line 1: {advice}", .path.display())]
+    Encoding { path: PathBuf, advice: &'static str },
+}
+
 /// Reads a user-edited file of at most [`MAX_FILE_BYTES`] and converts it with [`to_utf8`].
-pub fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let file = std::fs::File::open(path).map_err(|reason| go_error("open", path, &reason))?;
+pub fn read_file(path: &Path) -> Result<Vec<u8>, ReadError> {
+    let file = std::fs::File::open(path).map_err(|cause| ReadError::Open(path.into(), cause))?;
+
+    // The extra byte tells a file that is too large from one that just fits.
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES + 1)
         .read_to_end(&mut bytes)
-        .map_err(|reason| go_error("read", path, &reason))?;
+        .map_err(|cause| ReadError::Read(path.into(), cause))?;
 
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!(
-            "read {}: more than {MAX_FILE_BYTES} bytes",
-            path.display()
-        ));
+        return Err(ReadError::TooLarge(path.into()));
     }
 
     let text = to_utf8(bytes);
-    check_start(&text).map_err(|cause| format!("{}, line 1: {cause}", path.display()))?;
+    check_start(&text).map_err(|advice| ReadError::Encoding {
+        path: path.into(),
+        advice,
+    })?;
     Ok(text)
 }
 
@@ -218,7 +234,7 @@ mod tests {
             assert_eq!(to_utf8(bytes.to_vec()), bytes);
 
             std::fs::write(&path, bytes).unwrap();
-            let error = read_file(&path).unwrap_err();
+            let error = read_file(&path).unwrap_err().to_string();
             assert!(error.contains("service.json, line 1: "), "{error}");
             assert!(error.ends_with("save the file as UTF-8"), "{error}");
         }

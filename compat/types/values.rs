@@ -7,9 +7,11 @@ use std::collections::HashMap;
 
 use crate::go::quote::quote;
 use crate::go::size;
-use crate::go::time::Duration;
+use crate::go::time::{Duration, DurationError};
 use crate::model::{Metric, PeerId, excerpt, parse_peer_id};
 use crate::text::one_line;
+
+pub use crate::model::value_error::ValueError;
 
 /// The units of a duration that Go lacks, with their length in nanoseconds.
 const DAYS_AND_WEEKS: [(&str, u64); 2] = [("d", 86_400_000_000_000), ("w", 604_800_000_000_000)];
@@ -19,7 +21,7 @@ const MAX_OFFERED: usize = 20;
 
 /// Parses a duration in Go's syntax, with the further units `d` and `w`: `90s`, `1h30m`, `30d`,
 /// `2w`. The errors are Go's, and quote the text.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     Duration::parse_with_units(text, &DAYS_AND_WEEKS)
 }
 
@@ -36,13 +38,8 @@ pub fn format_duration(seconds: u64) -> String {
 }
 
 /// Parses a number of bytes with an optional unit: `4096`, `50GB`, `1.5 GiB`.
-pub fn parse_size(text: &str) -> Result<u64, String> {
-    size::parse_bytes(text).ok_or_else(|| {
-        format!(
-            "{} is not a size such as 4096, 50GB or 1.5GiB",
-            quote(&excerpt(text))
-        )
-    })
+pub fn parse_size(text: &str) -> Result<u64, ValueError> {
+    size::parse_bytes(text).ok_or_else(|| ValueError::Size(text.to_owned()))
 }
 
 /// Formats a number of bytes: `82 B`, `1.5 KiB`, `79 MiB`.
@@ -169,7 +166,7 @@ mod tests {
         }
         for (text, seconds) in examples.parse_duration {
             let parsed = parse_duration(&text)
-                .inspect_err(|error| assert!(error.contains(&text), "{error}"));
+                .inspect_err(|error| assert!(error.to_string().contains(&text), "{error}"));
             assert_eq!(
                 parsed.ok().map(|span| span.0 as f64 / 1e9),
                 seconds,
@@ -177,8 +174,8 @@ mod tests {
             );
         }
         for (text, bytes) in examples.parse_size {
-            let parsed =
-                parse_size(&text).inspect_err(|error| assert!(error.contains(&text), "{error}"));
+            let parsed = parse_size(&text)
+                .inspect_err(|error| assert!(error.to_string().contains(&text), "{error}"));
             assert_eq!(parsed.ok(), bytes, "{text}");
         }
     }

@@ -11,6 +11,18 @@ pub struct Duration(
     pub i64,
 );
 
+/// Text that is no duration. The messages are those of Go's `time.ParseDuration`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DurationError {
+    #[error("time: invalid duration {}", quote_bytes(.0))]
+    Invalid(String),
+    #[error("time: missing unit in duration {}", quote_bytes(.0))]
+    MissingUnit(String),
+    #[error("time: unknown unit {} in duration {}", quote_bytes(.unit), quote_bytes(.text))]
+    UnknownUnit { unit: String, text: String },
+}
+
 /// The units that Go accepts, with their length in nanoseconds. Both the micro sign and the Greek
 /// mu are accepted.
 const UNITS: [(&str, u64); 8] = [
@@ -57,13 +69,17 @@ impl Duration {
     }
 
     /// Parses a duration such as `1h30m`, `1.5s`, `-2ms` or `0`, like Go's `time.ParseDuration`.
-    /// Errors are Go's messages.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, DurationError> {
         Self::parse_with_units(text, &[])
     }
 
     /// Like [`Self::parse`], with further units and their lengths in nanoseconds.
-    pub(crate) fn parse_with_units(text: &str, further: &[(&str, u64)]) -> Result<Self, String> {
+    pub(crate) fn parse_with_units(
+        text: &str,
+        further: &[(&str, u64)],
+    ) -> Result<Self, DurationError> {
+        let invalid = || DurationError::Invalid(text.to_owned());
+
         let (negative, mut rest) = match text.as_bytes().first() {
             Some(b'-') => (true, &text[1..]),
             Some(b'+') => (false, &text[1..]),
@@ -73,13 +89,12 @@ impl Duration {
             return Ok(Self(0));
         }
         if rest.is_empty() {
-            return Err(invalid_duration(text));
+            return Err(invalid());
         }
 
         let mut total: u64 = 0;
         while !rest.is_empty() {
-            let (number, after_number) =
-                leading_decimal(rest).ok_or_else(|| invalid_duration(text))?;
+            let (number, after_number) = leading_decimal(rest).ok_or_else(invalid)?;
 
             let unit_len = after_number
                 .find(|c: char| c == '.' || c.is_ascii_digit())
@@ -91,16 +106,15 @@ impl Duration {
                 .times(unit_nanos)
                 .and_then(|part| total.checked_add(part))
                 .filter(|sum| *sum <= MAX_MAGNITUDE)
-                .ok_or_else(|| invalid_duration(text))?;
+                .ok_or_else(invalid)?;
             rest = after_unit;
         }
 
+        // `MAX_MAGNITUDE` fits only as a negative number.
         if negative {
             return Ok(Self(0i64.wrapping_sub_unsigned(total)));
         }
-        i64::try_from(total)
-            .map(Self)
-            .map_err(|_| invalid_duration(text))
+        i64::try_from(total).map(Self).map_err(|_| invalid())
     }
 }
 
@@ -147,26 +161,18 @@ fn write_decimal(out: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str
     out.write_str(name)
 }
 
-fn invalid_duration(text: &str) -> String {
-    format!("time: invalid duration {}", quote_bytes(text))
-}
-
 /// Returns the length of `unit` in nanoseconds. Errors quote `text`, the whole duration.
-fn unit_nanos(unit: &str, further: &[(&str, u64)], text: &str) -> Result<u64, String> {
+fn unit_nanos(unit: &str, further: &[(&str, u64)], text: &str) -> Result<u64, DurationError> {
     if unit.is_empty() {
-        return Err(format!(
-            "time: missing unit in duration {}",
-            quote_bytes(text)
-        ));
+        return Err(DurationError::MissingUnit(text.to_owned()));
     }
 
     match UNITS.iter().chain(further).find(|(name, _)| *name == unit) {
         Some((_, nanos)) => Ok(*nanos),
-        None => Err(format!(
-            "time: unknown unit {} in duration {}",
-            quote_bytes(unit),
-            quote_bytes(text)
-        )),
+        None => Err(DurationError::UnknownUnit {
+            unit: unit.to_owned(),
+            text: text.to_owned(),
+        }),
     }
 }
 
@@ -321,7 +327,7 @@ mod tests {
             ("1s 2s", r#"time: unknown unit "s " in duration "1s 2s""#),
             (".s", r#"time: invalid duration ".s""#),
         ] {
-            assert_eq!(Duration::parse(text), Err(error.to_owned()), "{text}");
+            assert_eq!(Duration::parse(text).unwrap_err().to_string(), error);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use super::quote::quote;
-use crate::model::{MAX_ID_BYTES, check_id_length, excerpt};
+use crate::model::{CidError, MAX_ID_BYTES, TooLong, check_id_length, excerpt};
 
 /// A cleaned content path such as `/ipfs/CID/a/b`, whose root has type `R`. A trailing slash is
 /// preserved.
@@ -17,14 +17,42 @@ pub struct ContentPath<'a, R> {
     has_slash: bool,
 }
 
+/// Text that is no content path. `E` is the error of its root. The messages are boxo's, without the
+/// prefix that [`InvalidPath`] adds.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {fault}", quote(&excerpt(.text)))]
+pub struct PathError<E = CidError> {
+    text: String,
+    fault: Fault<E>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum Fault<E> {
+    #[error("{0}")]
+    TooLong(TooLong),
+    #[error("path does not have enough components")]
+    NoRoot,
+    #[error("unknown namespace: {}", quote(.0))]
+    Namespace(String),
+    #[error("{0}")]
+    Root(E),
+}
+
+/// A [`PathError`] with boxo's whole message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid path {0}")]
+pub struct InvalidPath<E = CidError>(pub PathError<E>);
+
 impl<'a, R> ContentPath<'a, R> {
-    /// Parses a content path, using `read` to parse its root. Errors are boxo's messages without
-    /// the prefix `invalid path`.
-    pub fn parse(
+    /// Parses a content path, using `read` to parse its root.
+    pub fn parse<E>(
         text: &'a str,
-        read: impl FnOnce(&str) -> Result<R, String>,
-    ) -> Result<Self, String> {
-        let invalid = |why: &str| format!("{}: {why}", quote(&excerpt(text)));
+        read: impl FnOnce(&str) -> Result<R, E>,
+    ) -> Result<Self, PathError<E>> {
+        let invalid = |fault| PathError {
+            text: text.to_owned(),
+            fault,
+        };
 
         let mut segments: Vec<&str> = Vec::new();
         for segment in text.split('/') {
@@ -40,17 +68,17 @@ impl<'a, R> ContentPath<'a, R> {
         // The length limit applies to the first two segments, because the root CID is the second
         // segment of `/ipfs/CID` and the first one if the namespace is missing.
         for segment in segments.iter().take(2) {
-            check_id_length(segment).map_err(|why| invalid(&why))?;
+            check_id_length(segment).map_err(|cause| invalid(Fault::TooLong(cause)))?;
         }
 
         let ([namespace, root, ..], true) = (&segments[..], text.starts_with('/')) else {
-            return Err(invalid("path does not have enough components"));
+            return Err(invalid(Fault::NoRoot));
         };
 
         let root = match *namespace {
-            "ipfs" | "ipld" => Some(read(root).map_err(|why| invalid(&why))?),
+            "ipfs" | "ipld" => Some(read(root).map_err(|cause| invalid(Fault::Root(cause)))?),
             "ipns" => None,
-            other => return Err(invalid(&format!("unknown namespace: {}", quote(other)))),
+            other => return Err(invalid(Fault::Namespace(other.to_owned()))),
         };
 
         Ok(Self {
@@ -91,11 +119,11 @@ pub fn from_uri(text: &str) -> Cow<'_, str> {
 /// Parses `text` as a content path or, failing that, as `/ipfs/` followed by `text`, and returns
 /// the cleaned path. If both attempts fail, returns the first attempt's error if `is_first` is set,
 /// and otherwise the second's.
-pub fn parse_below_ipfs<R>(
+pub fn parse_below_ipfs<R, E>(
     text: &str,
     is_first: bool,
-    read: impl Fn(&str) -> Result<R, String>,
-) -> Result<String, String> {
+    read: impl Fn(&str) -> Result<R, E>,
+) -> Result<String, InvalidPath<E>> {
     let path = |text: &str| ContentPath::parse(text, &read).map(|path| path.to_string());
 
     // For overlong input, report the error of the attempt without the `/ipfs/` prefix. The other
@@ -104,5 +132,5 @@ pub fn parse_below_ipfs<R>(
     let found = path(text).or_else(|first| {
         path(&format!("/ipfs/{text}")).map_err(|second| if is_first { first } else { second })
     });
-    found.map_err(|why| format!("invalid path {why}"))
+    found.map_err(InvalidPath)
 }

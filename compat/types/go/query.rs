@@ -195,8 +195,13 @@ pub fn unescape_bytes(bytes: &[u8]) -> Option<Vec<u8>> {
     try_unescape(bytes).ok()
 }
 
-/// Like [`unescape_bytes`], but returns Go's error message for an invalid `%` escape.
-pub fn try_unescape(bytes: &[u8]) -> Result<Vec<u8>, String> {
+/// A `%` without two hexadecimal digits. Holds it and up to two bytes that follow it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid URL escape {0:?}")]
+pub struct EscapeError(String);
+
+/// Like [`unescape_bytes`], but returns Go's error for an invalid `%` escape.
+pub fn try_unescape(bytes: &[u8]) -> Result<Vec<u8>, EscapeError> {
     let mut out = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
     while let Some((byte, after)) = rest.split_first() {
@@ -206,10 +211,7 @@ pub fn try_unescape(bytes: &[u8]) -> Result<Vec<u8>, String> {
                 let digits = &after[..after.len().min(2)];
                 let Some(value) = hex_byte(digits) else {
                     let bad = [b"%", digits].concat();
-                    return Err(format!(
-                        "invalid URL escape {:?}",
-                        String::from_utf8_lossy(&bad)
-                    ));
+                    return Err(EscapeError(String::from_utf8_lossy_owned(bad)));
                 };
                 out.push(value);
                 rest = &after[2..];

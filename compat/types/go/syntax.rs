@@ -1,7 +1,5 @@
 //! A JSON parser that preserves key order and reports the same errors as Go's `encoding/json`.
 
-use std::fmt;
-
 /// Maximum nesting depth of a JSON document. A configuration file needs only about five levels.
 const MAX_DEPTH: usize = 256;
 
@@ -40,11 +38,40 @@ impl Kind<'_> {
     }
 }
 
+/// Why text is not JSON. The messages are those of Go's `encoding/json`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum JsonError {
+    #[error("invalid character {} {context}", quote_byte(*.byte))]
+    Unexpected { byte: u8, context: &'static str },
+    #[error(
+        "invalid character {} in literal {word} (expecting {})",
+        quote_byte(*.byte),
+        quote_byte(*.expected)
+    )]
+    Literal {
+        byte: u8,
+        word: &'static str,
+        expected: u8,
+    },
+    #[error("exceeded max depth")]
+    TooDeep,
+    #[error("unexpected end of JSON input")]
+    Incomplete,
+    /// A stream has ended before a value began.
+    #[error("EOF")]
+    StreamEmpty,
+    /// A stream has ended inside a value.
+    #[error("unexpected EOF")]
+    StreamCut,
+}
+
 /// A JSON syntax error and its position.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason} (line {line}, column {column})")]
 pub struct SyntaxError {
-    /// The error message of Go's `encoding/json`.
-    pub reason: String,
+    /// The error without its position, as Go reports it.
+    pub reason: JsonError,
     /// Line number of the error, starting at 1.
     line: usize,
     /// Column of the error in characters, starting at 1.
@@ -53,7 +80,7 @@ pub struct SyntaxError {
 
 impl SyntaxError {
     /// Creates an error at the position that follows the text `before`.
-    fn after(before: &[u8], reason: String) -> Self {
+    fn after(before: &[u8], reason: JsonError) -> Self {
         let line_start = before
             .iter()
             .rposition(|byte| *byte == b'\n')
@@ -77,16 +104,6 @@ impl SyntaxError {
     }
 }
 
-impl fmt::Display for SyntaxError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} (line {}, column {})",
-            self.reason, self.line, self.column
-        )
-    }
-}
-
 /// Parses a JSON document that must contain exactly one value.
 pub fn parse(text: &str) -> Result<Json<'_>, SyntaxError> {
     let mut parser = Parser { text, at: 0 };
@@ -97,15 +114,15 @@ pub fn parse(text: &str) -> Result<Json<'_>, SyntaxError> {
 }
 
 /// Parses the first JSON value of `text` and ignores the rest, like Go's `json.Decoder`.
-pub fn parse_first(text: &str) -> Result<Json<'_>, String> {
+pub fn parse_first(text: &str) -> Result<Json<'_>, JsonError> {
     let mut parser = Parser { text, at: 0 };
     parser.value(0).map_err(|error| {
         if parser.at < text.len() {
             error
         } else if text.trim_ascii().is_empty() {
-            "EOF".to_owned()
+            JsonError::StreamEmpty
         } else {
-            "unexpected EOF".to_owned()
+            JsonError::StreamCut
         }
     })
 }
@@ -116,9 +133,9 @@ pub fn parse_first(text: &str) -> Result<Json<'_>, String> {
 pub fn error_of(text: &[u8], is_alone: bool) -> Option<String> {
     let text = String::from_utf8_lossy(text);
     if is_alone {
-        parse(&text).err().map(|error| error.reason)
+        parse(&text).err().map(|error| error.reason.to_string())
     } else {
-        parse_first(&text).err()
+        parse_first(&text).err().map(|error| error.to_string())
     }
 }
 
@@ -139,13 +156,13 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips whitespace and returns the next byte without consuming it.
-    fn next_token(&mut self) -> Result<u8, String> {
+    fn next_token(&mut self) -> Result<u8, JsonError> {
         self.skip_space();
-        self.peek().ok_or_else(end_of_input)
+        self.peek().ok_or(JsonError::Incomplete)
     }
 
     /// Parses a value after which only whitespace may follow.
-    fn document(&mut self) -> Result<Json<'a>, String> {
+    fn document(&mut self) -> Result<Json<'a>, JsonError> {
         let value = self.value(0)?;
 
         self.skip_space();
@@ -155,9 +172,10 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Json<'a>, String> {
+    fn value(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
+        // The parser is recursive, so without a limit a document could overflow the stack.
         if depth > MAX_DEPTH {
-            return Err("exceeded max depth".to_owned());
+            return Err(JsonError::TooDeep);
         }
 
         let first = self.next_token()?;
@@ -179,7 +197,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn object(&mut self, depth: usize) -> Result<Kind<'a>, String> {
+    fn object(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
         self.at += 1;
         let mut entries = Vec::new();
         if self.next_token()? == b'}' {
@@ -214,7 +232,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn array(&mut self, depth: usize) -> Result<Kind<'a>, String> {
+    fn array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
         self.at += 1;
         let mut items = Vec::new();
         if self.next_token()? == b']' {
@@ -235,21 +253,24 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn literal(&mut self, word: &str, kind: Kind<'a>) -> Result<Kind<'a>, String> {
+    fn literal(&mut self, word: &'static str, kind: Kind<'a>) -> Result<Kind<'a>, JsonError> {
         for expected in word.bytes() {
             // At the end of input, Go's scanner feeds itself a space, which then appears in the
             // error message.
             let byte = self.peek().unwrap_or(b' ');
             if byte != expected {
-                let context = format!("in literal {word} (expecting {})", quote_byte(expected));
-                return Err(unexpected(byte, &context));
+                return Err(JsonError::Literal {
+                    byte,
+                    word,
+                    expected,
+                });
             }
             self.at += 1;
         }
         Ok(kind)
     }
 
-    fn number(&mut self) -> Result<Kind<'a>, String> {
+    fn number(&mut self) -> Result<Kind<'a>, JsonError> {
         let start = self.at;
         if self.peek() == Some(b'-') {
             self.at += 1;
@@ -276,7 +297,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes one or more digits.
-    fn digits(&mut self, context: &str) -> Result<(), String> {
+    fn digits(&mut self, context: &'static str) -> Result<(), JsonError> {
         match self.peek().unwrap_or(b' ') {
             b'0'..=b'9' => {}
             other => return Err(unexpected(other, context)),
@@ -288,7 +309,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn string(&mut self) -> Result<String, String> {
+    fn string(&mut self) -> Result<String, JsonError> {
         self.at += 1;
         let mut decoded = String::new();
         loop {
@@ -301,7 +322,7 @@ impl<'a> Parser<'a> {
             }
             decoded.push_str(&self.text[plain..self.at]);
 
-            match self.peek().ok_or_else(end_of_input)? {
+            match self.peek().ok_or(JsonError::Incomplete)? {
                 b'"' => {
                     self.at += 1;
                     return Ok(decoded);
@@ -312,7 +333,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn escape(&mut self) -> Result<char, String> {
+    fn escape(&mut self) -> Result<char, JsonError> {
         self.at += 1;
         let byte = self.peek().unwrap_or(b' ');
         self.at += 1;
@@ -334,7 +355,7 @@ impl<'a> Parser<'a> {
 
     /// Parses the digits after `\u`, and the second half of a surrogate pair if one follows. A lone
     /// surrogate becomes U+FFFD.
-    fn unicode_escape(&mut self) -> Result<char, String> {
+    fn unicode_escape(&mut self) -> Result<char, JsonError> {
         let high = self.hex4()?;
         if !(0xd800..0xdc00).contains(&high) || !self.text[self.at..].starts_with("\\u") {
             return Ok(char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER));
@@ -352,7 +373,7 @@ impl<'a> Parser<'a> {
         Ok(char::from_u32(point).unwrap_or(char::REPLACEMENT_CHARACTER))
     }
 
-    fn hex4(&mut self) -> Result<u32, String> {
+    fn hex4(&mut self) -> Result<u32, JsonError> {
         let mut value = 0;
         for _ in 0..4 {
             let byte = self.peek().unwrap_or(b' ');
@@ -365,12 +386,8 @@ impl<'a> Parser<'a> {
     }
 }
 
-fn end_of_input() -> String {
-    "unexpected end of JSON input".to_owned()
-}
-
-fn unexpected(byte: u8, context: &str) -> String {
-    format!("invalid character {} {context}", quote_byte(byte))
+fn unexpected(byte: u8, context: &'static str) -> JsonError {
+    JsonError::Unexpected { byte, context }
 }
 
 /// Quotes a byte as Go's JSON scanner does. A byte above 0x7f is shown as the Latin-1 character

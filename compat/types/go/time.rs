@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use super::duration::Duration;
+pub use super::duration::{Duration, DurationError};
 use super::quote::quote_bytes;
 
 /// Seconds from 0001-01-01T00:00:00Z to 1970-01-01T00:00:00Z.
@@ -137,13 +137,12 @@ impl Time {
     }
 
     /// Parses an RFC 3339 time. Like Go's `time.Parse`, it accepts a one-digit hour and a comma
-    /// before the fraction. Errors are Go's messages.
-    pub fn parse_rfc3339(text: &str) -> Result<Self, String> {
-        Parser {
-            input: text,
-            rest: text,
-        }
-        .parse()
+    /// before the fraction.
+    pub fn parse_rfc3339(text: &str) -> Result<Self, TimeError> {
+        Parser { rest: text }.parse().map_err(|fault| TimeError {
+            input: text.to_owned(),
+            fault,
+        })
     }
 
     /// Returns whether JSON can express this instant.
@@ -414,42 +413,59 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
     }
 }
 
+/// Text that is no RFC 3339 time. The messages are those of Go's `time.Parse`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("parsing time {}{fault}", quote_bytes(.input))]
+pub struct TimeError {
+    input: String,
+    fault: Fault,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum Fault {
+    #[error(
+        " as \"2006-01-02T15:04:05Z07:00\": cannot parse {} as \"{layout}\"",
+        quote_bytes(.rest)
+    )]
+    Mismatch { rest: String, layout: &'static str },
+    #[error(": {0} out of range")]
+    OutOfRange(&'static str),
+    #[error(": extra text: {}", quote_bytes(.0))]
+    ExtraText(String),
+}
+
 /// A time parser that follows Go's layout `2006-01-02T15:04:05Z07:00` step by step, to produce the
 /// same errors.
 struct Parser<'a> {
-    input: &'a str,
     rest: &'a str,
 }
 
 impl<'a> Parser<'a> {
-    fn parse(mut self) -> Result<Time, String> {
+    fn parse(mut self) -> Result<Time, Fault> {
         let year = self.year()?;
         self.literal("-")?;
         let month = self.number("01", true)?;
-        self.check_range("month", month, 1..=12)?;
+        check_range("month", month, 1..=12)?;
         self.literal("-")?;
         let day = self.number("02", true)?;
 
         self.literal("T")?;
         let hour = self.number("15", false)?;
-        self.check_range("hour", hour, 0..=23)?;
+        check_range("hour", hour, 0..=23)?;
         self.literal(":")?;
         let minute = self.number("04", true)?;
-        self.check_range("minute", minute, 0..=59)?;
+        check_range("minute", minute, 0..=59)?;
         self.literal(":")?;
         let second = self.number("05", true)?;
-        self.check_range("second", second, 0..=59)?;
+        check_range("second", second, 0..=59)?;
         let nanos = self.fraction();
         let offset_secs = self.zone()?;
 
         if !self.rest.is_empty() {
-            return Err(format!(
-                "parsing time {}: extra text: {}",
-                quote_bytes(self.input),
-                quote_bytes(self.rest)
-            ));
+            return Err(Fault::ExtraText(self.rest.to_owned()));
         }
-        self.check_range("day", day, 1..=days_in(month, year))?;
+        // Go checks the day last, so every other fault is reported before it.
+        check_range("day", day, 1..=days_in(month, year))?;
 
         let secs = days_from_civil(year, month, day) * 86_400
             + i64::from(hour * 3600 + minute * 60 + second);
@@ -468,7 +484,7 @@ impl<'a> Parser<'a> {
             .map(|b| u32::from(b - b'0'))
     }
 
-    fn year(&mut self) -> Result<i64, String> {
+    fn year(&mut self) -> Result<i64, Fault> {
         let bytes = self.rest.as_bytes();
         match bytes.get(..4) {
             Some(digits) if digits.iter().all(u8::is_ascii_digit) => {
@@ -477,22 +493,22 @@ impl<'a> Parser<'a> {
                     .iter()
                     .fold(0, |year, b| year * 10 + i64::from(b - b'0')))
             }
-            _ => Err(self.cannot_parse(self.rest, "2006")),
+            _ => Err(mismatch(self.rest, "2006")),
         }
     }
 
-    fn literal(&mut self, literal: &str) -> Result<(), String> {
+    fn literal(&mut self, literal: &'static str) -> Result<(), Fault> {
         match self.rest.strip_prefix(literal) {
             Some(rest) => {
                 self.rest = rest;
                 Ok(())
             }
-            None => Err(self.cannot_parse(self.rest, literal)),
+            None => Err(mismatch(self.rest, literal)),
         }
     }
 
     /// Parses a two-digit number. Unless `fixed` is true, one digit is accepted too.
-    fn number(&mut self, layout: &str, fixed: bool) -> Result<u32, String> {
+    fn number(&mut self, layout: &'static str, fixed: bool) -> Result<u32, Fault> {
         match (self.digit(0), self.digit(1)) {
             (Some(tens), Some(ones)) => {
                 self.rest = &self.rest[2..];
@@ -502,7 +518,7 @@ impl<'a> Parser<'a> {
                 self.rest = &self.rest[1..];
                 Ok(ones)
             }
-            _ => Err(self.cannot_parse(self.rest, layout)),
+            _ => Err(mismatch(self.rest, layout)),
         }
     }
 
@@ -524,7 +540,7 @@ impl<'a> Parser<'a> {
         nanos
     }
 
-    fn zone(&mut self) -> Result<i32, String> {
+    fn zone(&mut self) -> Result<i32, Fault> {
         const LAYOUT: &str = "Z07:00";
         if let Some(rest) = self.rest.strip_prefix('Z') {
             self.rest = rest;
@@ -535,44 +551,32 @@ impl<'a> Parser<'a> {
         let pair = |at: usize| Some(self.digit(at)? * 10 + self.digit(at + 1)?);
         let bytes = zone_text.as_bytes();
         let (Some(hours), Some(b':'), Some(minutes)) = (pair(1), bytes.get(3), pair(4)) else {
-            return Err(self.cannot_parse(zone_text, LAYOUT));
+            return Err(mismatch(zone_text, LAYOUT));
         };
         self.rest = &zone_text[6..];
 
-        self.check_range("time zone offset hour", hours, 0..=24)?;
-        self.check_range("time zone offset minute", minutes, 0..=60)?;
+        check_range("time zone offset hour", hours, 0..=24)?;
+        check_range("time zone offset minute", minutes, 0..=60)?;
 
         let offset = ((hours * 60 + minutes) * 60) as i32;
         match bytes[0] {
             b'+' => Ok(offset),
             b'-' => Ok(-offset),
-            _ => Err(self.cannot_parse(zone_text, LAYOUT)),
+            _ => Err(mismatch(zone_text, LAYOUT)),
         }
     }
+}
 
-    fn cannot_parse(&self, rest: &str, layout: &str) -> String {
-        format!(
-            "parsing time {} as \"2006-01-02T15:04:05Z07:00\": cannot parse {} as {}",
-            quote_bytes(self.input),
-            quote_bytes(rest),
-            quote_bytes(layout)
-        )
-    }
+fn mismatch(rest: &str, layout: &'static str) -> Fault {
+    let rest = rest.to_owned();
+    Fault::Mismatch { rest, layout }
+}
 
-    fn check_range(
-        &self,
-        what: &str,
-        value: u32,
-        range: RangeInclusive<u32>,
-    ) -> Result<(), String> {
-        if range.contains(&value) {
-            return Ok(());
-        }
-        Err(format!(
-            "parsing time {}: {what} out of range",
-            quote_bytes(self.input)
-        ))
+fn check_range(what: &'static str, value: u32, range: RangeInclusive<u32>) -> Result<(), Fault> {
+    if range.contains(&value) {
+        return Ok(());
     }
+    Err(Fault::OutOfRange(what))
 }
 
 impl Default for Time {
@@ -680,7 +684,10 @@ mod tests {
             ),
         ];
         for (input, expected) in cases {
-            assert_eq!(Time::parse_rfc3339(&input), Err(expected), "{input}");
+            assert_eq!(
+                Time::parse_rfc3339(&input).unwrap_err().to_string(),
+                expected
+            );
         }
     }
 

@@ -9,7 +9,7 @@ use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
 use super::options::parse_int;
 use super::peer::{PeersJson, deserialize_peers};
-use super::{Cid, PeerId, PinMode, PinOptions};
+use super::{Cid, OptionsError, PeerId, PinMode, PinOptions};
 use crate::go::query::Query;
 
 /// Default shard size in bytes for a sharded add. Go clients send this value explicitly.
@@ -109,7 +109,7 @@ impl Default for AddParams {
 impl AddParams {
     /// Parses query parameters. They are checked in Go's order, so the first error has the same
     /// message as in Go (`AddParamsFromQuery` in `api/add.go`).
-    pub fn from_query(query: &Query) -> Result<Self, String> {
+    pub fn from_query(query: &Query) -> Result<Self, OptionsError> {
         let mut options = PinOptions::from_query(query)?;
         // `pin-update` and `mode` do not apply to an add. They are parsed only so that invalid
         // values fail as in Go.
@@ -123,7 +123,7 @@ impl AddParams {
         params.layout = match query.get("layout") {
             "" | "balanced" => Layout::Balanced,
             "trickle" => Layout::Trickle,
-            _ => return Err("layout parameter is invalid".into()),
+            _ => return Err(OptionsError::UnknownChoice("layout")),
         };
         for (name, value) in [("chunker", &mut params.chunker), ("hash", &mut params.hash)] {
             if !query.get(name).is_empty() {
@@ -133,7 +133,7 @@ impl AddParams {
         params.format = match query.get("format") {
             "" | "unixfs" => Format::UnixFs,
             "car" => Format::Car,
-            _ => return Err("format parameter is invalid".into()),
+            _ => return Err(OptionsError::UnknownChoice("format")),
         };
 
         params.local = parse_bool(query, "local", false)?;
@@ -193,12 +193,12 @@ impl AddParams {
 }
 
 /// Parses a boolean parameter like Go's `strconv.ParseBool`. An empty value yields `default`.
-fn parse_bool(query: &Query, name: &str, default: bool) -> Result<bool, String> {
+fn parse_bool(query: &Query, name: &'static str, default: bool) -> Result<bool, OptionsError> {
     match query.get(name) {
         "" => Ok(default),
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
         "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-        _ => Err(format!("parameter {name} invalid")),
+        _ => Err(OptionsError::Invalid(name)),
     }
 }
 
@@ -274,12 +274,12 @@ mod tests {
     use super::*;
     use crate::go::json;
 
-    fn parse(raw: &str) -> Result<AddParams, String> {
+    fn parse(raw: &str) -> Result<AddParams, OptionsError> {
         AddParams::from_query(&Query::parse(raw))
     }
 
     #[test]
-    fn parameter_defaults_match_go() -> Result<(), String> {
+    fn parameter_defaults_match_go() -> Result<(), OptionsError> {
         let params = parse("")?;
         assert!(params.stream_channels && !params.raw_leaves && !params.shard);
         assert_eq!(
@@ -340,7 +340,7 @@ mod tests {
             ),
         ];
         for (input, expected) in cases {
-            assert_eq!(parse(input).err().as_deref(), Some(expected), "{input}");
+            assert_eq!(parse(input).unwrap_err().to_string(), expected, "{input}");
         }
     }
 

@@ -11,46 +11,114 @@ use multiaddr::Protocol;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::cid::{parse_cid, read_multihash};
-use super::length::{MAX_MULTIADDR_BYTES, check_length, excerpt};
+use super::cid::read_multihash;
+use super::length::{MAX_MULTIADDR_BYTES, TooLong, check_length, excerpt};
 use super::memo::{Memo, memo, with_text};
-use super::peer::{parse_base58_hash, peer_text, unusable_hash};
-use super::{PeerId, base};
+use super::peer::{parse_peer_hash, peer_of_hash, peer_text};
+use super::{DecodeError, PeerId, PeerIdError, base};
+use crate::go::number::NumberError;
 use crate::go::query::{escape, unescape};
 use crate::go::quote::quote;
 
-/// Multicodec code of a CID that represents a libp2p public key.
-const LIBP2P_KEY: u64 = 0x72;
+/// Text that is no multiaddress. The messages are those of go-multiaddr.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("failed to parse multiaddr {}: {fault}", quote(&excerpt(.text)))]
+pub struct MultiaddrError {
+    text: String,
+    // Boxed, because many other errors contain this one.
+    fault: Box<Fault>,
+}
 
-/// Parses a multiaddress. Error messages match go-multiaddr's.
-pub fn parse_multiaddr(text: &str) -> Result<Multiaddr, String> {
+impl MultiaddrError {
+    fn new(text: &str, fault: Fault) -> Self {
+        Self {
+            text: text.to_owned(),
+            fault: Box::new(fault),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum Fault {
+    #[error(transparent)]
+    TooLong(TooLong),
+    #[error("empty multiaddr")]
+    Empty,
+    #[error("must begin with /")]
+    Relative,
+    #[error("unknown protocol {0}")]
+    UnknownProtocol(String),
+    #[error("unexpected end of multiaddr")]
+    NoValue,
+    #[error("invalid value {} for protocol {name}: {cause}", quote(&excerpt(.value)))]
+    Value {
+        name: String,
+        value: String,
+        cause: ValueFault,
+    },
+}
+
+/// Why a protocol does not accept its value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum ValueFault {
+    #[error("failed to parse {0} addr: {1}")]
+    Ip(&'static str, String),
+    #[error("failed to parse port addr: {0}")]
+    Port(Box<Self>),
+    #[error("strconv.ParseUint: parsing {}: {}", quote(.0), .1)]
+    Number(String, NumberError),
+    #[error("empty dns addr")]
+    EmptyName,
+    #[error("empty ip6zone")]
+    EmptyZone,
+    #[error("empty http path is not allowed")]
+    EmptyPath,
+    #[error("invalid URL escape in {}", quote(.0))]
+    Escape(String),
+    #[error("failed to parse p2p addr: {} {}", excerpt(.0), p2p_reason(.1))]
+    P2p(String, PeerIdError),
+    #[error("invalid digest length {0} for sha256 addr: expected 32")]
+    DigestLength(u8),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    /// The message of the `multiaddr` crate, whose error cannot be cloned or compared.
+    #[error("{0}")]
+    Library(String),
+}
+
+/// Returns go-multiaddr's words for an invalid peer ID, which differ from those of go-libp2p.
+fn p2p_reason(error: &PeerIdError) -> String {
+    match error {
+        PeerIdError::Hash(cause) => cause.to_string(),
+        PeerIdError::Cid(cause) => cause.to_string(),
+        PeerIdError::Codec(codec) => format!("has the invalid codec {codec}"),
+    }
+}
+
+/// Parses a multiaddress.
+pub fn parse_multiaddr(text: &str) -> Result<Multiaddr, MultiaddrError> {
     check_multiaddr_length(text)?;
     parse_any_length(text)
 }
 
-fn check_multiaddr_length(text: &str) -> Result<(), String> {
-    check_length(text.as_bytes(), MAX_MULTIADDR_BYTES).map_err(|error| parse_error(text, &error))
-}
-
-fn parse_error(text: &str, error: &str) -> String {
-    format!(
-        "failed to parse multiaddr {}: {error}",
-        quote(&excerpt(text))
-    )
+fn check_multiaddr_length(text: &str) -> Result<(), MultiaddrError> {
+    check_length(text.as_bytes(), MAX_MULTIADDR_BYTES)
+        .map_err(|cause| MultiaddrError::new(text, Fault::TooLong(cause)))
 }
 
 /// Parses a multiaddress without a length limit. This takes linear time, because the components
 /// that are slow to decode have their own limit.
-fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
+fn parse_any_length(text: &str) -> Result<Multiaddr, MultiaddrError> {
     let text = text.trim_end_matches('/');
-    let failed = |error: String| parse_error(text, &error);
+    parse_trimmed(text).map_err(|fault| MultiaddrError::new(text, fault))
+}
+
+fn parse_trimmed(text: &str) -> Result<Multiaddr, Fault> {
     // Input that consists only of slashes is empty after trimming.
     if text.is_empty() {
-        return Err(failed("empty multiaddr".into()));
+        return Err(Fault::Empty);
     }
-    let Some(rest) = text.strip_prefix('/') else {
-        return Err(failed("must begin with /".into()));
-    };
+    let rest = text.strip_prefix('/').ok_or(Fault::Relative)?;
 
     let mut addr = Multiaddr::empty();
     let mut parts = rest.split('/');
@@ -61,34 +129,25 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
         }
 
         if !takes_value(name) {
-            return Err(failed(format!("unknown protocol {name}")));
+            return Err(Fault::UnknownProtocol(name.to_owned()));
         }
-        let Some(first) = parts.next() else {
-            return Err(failed("unexpected end of multiaddr".into()));
-        };
+        let first = parts.next().ok_or(Fault::NoValue)?;
 
         if name == "unix" {
-            // A Unix path consumes all remaining components.
+            // A Unix path consumes all remaining components. It cannot be empty, because the text
+            // does not end with a slash.
             let path = parts
                 .by_ref()
                 .fold(first.to_string(), |path, part| path + "/" + part);
-            if path.is_empty() {
-                return Err(format!(
-                    "failed to validate multiaddr {}: invalid value \"/\" for protocol unix: \
-                     byte slice too short: 1",
-                    quote(text)
-                ));
-            }
             addr.push(Protocol::Unix(path.into()));
             break;
         }
 
         let name = if name == "ipfs" { "p2p" } else { name };
-        let protocol = parse_value(name, first).map_err(|error| {
-            failed(format!(
-                "invalid value {} for protocol {name}: {error}",
-                quote(&excerpt(first))
-            ))
+        let protocol = parse_value(name, first).map_err(|cause| Fault::Value {
+            name: name.to_owned(),
+            value: first.to_owned(),
+            cause,
         })?;
         addr.push(protocol);
     }
@@ -160,31 +219,31 @@ fn takes_value(name: &str) -> bool {
     NAMES.contains(&name)
 }
 
-fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
+fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, ValueFault> {
     let text = || value.to_string().into();
     Ok(match name {
         "ip4" => match value.parse::<IpAddr>().ok().map(|ip| ip.to_canonical()) {
             Some(IpAddr::V4(ip)) => Protocol::Ip4(ip),
-            _ => return Err(format!("failed to parse ip4 addr: {value}")),
+            _ => return Err(ValueFault::Ip("ip4", value.to_owned())),
         },
         "ip6" => match value.parse() {
             Ok(IpAddr::V6(ip)) => Protocol::Ip6(ip),
             Ok(IpAddr::V4(ip)) => Protocol::Ip6(ip.to_ipv6_mapped()),
-            Err(_) => return Err(format!("failed to parse ip6 addr: {value}")),
+            Err(_) => return Err(ValueFault::Ip("ip6", value.to_owned())),
         },
         "tcp" => Protocol::Tcp(parse_port(value)?),
         "udp" => Protocol::Udp(parse_port(value)?),
         "dccp" => Protocol::Dccp(parse_port(value)?),
         "sctp" => Protocol::Sctp(parse_port(value)?),
         "dns" | "dns4" | "dns6" | "dnsaddr" | "sni" if value.is_empty() => {
-            return Err("empty dns addr".into());
+            return Err(ValueFault::EmptyName);
         }
         "dns" => Protocol::Dns(text()),
         "dns4" => Protocol::Dns4(text()),
         "dns6" => Protocol::Dns6(text()),
         "dnsaddr" => Protocol::Dnsaddr(text()),
         "sni" => Protocol::Sni(text()),
-        "ip6zone" if value.is_empty() => return Err("empty ip6zone".into()),
+        "ip6zone" if value.is_empty() => return Err(ValueFault::EmptyZone),
         "ip6zone" => Protocol::Ip6zone(text()),
         "ipcidr" => Protocol::Ipcidr(parse_uint(value, u64::from(u8::MAX))? as u8),
         "memory" => Protocol::Memory(parse_uint(value, u64::MAX)?),
@@ -195,57 +254,45 @@ fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
         }
         "http-path" => match unescape(value) {
             Some(path) if !path.is_empty() => Protocol::HttpPath(path.into()),
-            Some(_) => return Err("empty http path is not allowed".into()),
-            None => return Err(format!("invalid URL escape in {}", quote(value))),
+            Some(_) => return Err(ValueFault::EmptyPath),
+            None => return Err(ValueFault::Escape(value.to_owned())),
         },
         // Other protocols are parsed by the `multiaddr` crate, whose error messages differ from
         // Go's.
         _ => Protocol::from_str_parts([name, value].into_iter())
-            .map_err(|error| error.to_string())?
+            .map_err(|error| ValueFault::Library(error.to_string()))?
             .acquire(),
     })
 }
 
-fn parse_port(value: &str) -> Result<u16, String> {
+fn parse_port(value: &str) -> Result<u16, ValueFault> {
     match parse_uint(value, u64::from(u16::MAX)) {
         Ok(port) => Ok(port as u16),
-        Err(error) => Err(format!("failed to parse port addr: {error}")),
+        Err(cause) => Err(ValueFault::Port(Box::new(cause))),
     }
 }
 
 /// Parses a decimal number like Go's `strconv.ParseUint`.
-fn parse_uint(value: &str, max: u64) -> Result<u64, String> {
-    let failed = |why: &str| format!("strconv.ParseUint: parsing {}: {why}", quote(value));
+fn parse_uint(value: &str, max: u64) -> Result<u64, ValueFault> {
+    let failed = |cause| ValueFault::Number(value.to_owned(), cause);
+    // Rust's parser would accept a leading `+`.
     if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(failed("invalid syntax"));
+        return Err(failed(NumberError::Syntax));
     }
 
     value
         .parse()
         .ok()
         .filter(|n| *n <= max)
-        .ok_or_else(|| failed("value out of range"))
+        .ok_or_else(|| failed(NumberError::Range))
 }
 
-fn parse_p2p(value: &str) -> Result<PeerId, String> {
-    let failed = |error: String| format!("failed to parse p2p addr: {} {error}", excerpt(value));
-    let hash = if value.starts_with("Qm") || value.starts_with('1') {
-        parse_base58_hash(value).map_err(failed)?
-    } else {
-        let cid = parse_cid(value).map_err(failed)?;
-        if cid.codec() != LIBP2P_KEY {
-            return Err(failed(format!("has the invalid codec {}", cid.codec())));
-        }
-        *cid.hash()
-    };
-
+fn parse_p2p(value: &str) -> Result<PeerId, ValueFault> {
+    let hash = parse_peer_hash(value).map_err(|cause| ValueFault::P2p(value.to_owned(), cause))?;
     if hash.code() == 0x12 && hash.size() != 32 {
-        return Err(format!(
-            "invalid digest length {} for sha256 addr: expected 32",
-            hash.size()
-        ));
+        return Err(ValueFault::DigestLength(hash.size()));
     }
-    PeerId::from_multihash(hash).map_err(|hash| unusable_hash(&hash))
+    Ok(peer_of_hash(hash)?)
 }
 
 /// Formats an address as go-multiaddr does. The result differs from `to_string` for `/http-path`.
@@ -390,7 +437,11 @@ mod tests {
             ),
         ];
         for (input, expected) in cases {
-            assert_eq!(parse_multiaddr(input), Err(expected.to_string()), "{input}");
+            assert_eq!(
+                parse_multiaddr(input).unwrap_err().to_string(),
+                expected,
+                "{input}"
+            );
         }
     }
 }

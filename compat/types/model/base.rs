@@ -2,8 +2,7 @@
 
 use std::ops::Deref;
 
-use super::length::check_id_length;
-use crate::go::quote::quote_char;
+use super::{DecodeError, check_id_length};
 
 /// Capacity of [`Text`]. It fits 96 bytes in base32 plus a multibase prefix, which covers any CID
 /// or peer ID.
@@ -130,8 +129,8 @@ impl Deref for Text {
 /// multihash.
 const ID_STARTS: &[u8] = b"\x0009fFbBcCvVtTkKzZmMuUQ1";
 
-/// Decodes multibase text. Error messages match go-multibase's.
-pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
+/// Decodes multibase text.
+pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     // The length limit applies only to text that could be a CID or peer ID. Text with another ASCII
     // prefix is rejected without decoding, so it gets Go's error message at any length.
     if text
@@ -146,7 +145,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
         .next()
         .and_then(|chunk| chunk.valid().chars().next());
     let Some(prefix) = prefix else {
-        return Err("selected encoding not supported".into());
+        return Err(DecodeError::UnknownBase);
     };
 
     let rest = &text[prefix.len_utf8()..];
@@ -166,37 +165,34 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
         'M' => decode_base64(rest, BASE64_STD, true),
         'U' => decode_base64(rest, BASE64_URL, true),
         '🚀' => decode_emoji(rest),
-        _ => Err("selected encoding not supported".into()),
+        _ => Err(DecodeError::UnknownBase),
     }
 }
 
 /// Decodes base58 (Bitcoin alphabet) with the error messages of mr-tron/base58. The caller must
 /// limit the length.
-pub(crate) fn decode_base58(text: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) fn decode_base58(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     decode_base58_with(text, BASE58_BTC)
 }
 
-fn decode_base58_with(text: &[u8], alphabet: &[u8; 58]) -> Result<Vec<u8>, String> {
+fn decode_base58_with(text: &[u8], alphabet: &[u8; 58]) -> Result<Vec<u8>, DecodeError> {
     if text.is_empty() {
-        return Err("zero length string".into());
+        return Err(DecodeError::Base58Empty);
     }
 
     let digit = |byte: u8| match alphabet.iter().position(|c| *c == byte) {
         Some(digit) => Ok(digit as u32),
-        None if byte > 127 => Err("high-bit set on invalid digit".to_string()),
-        None => Err(format!(
-            "invalid base58 digit ({})",
-            quote_char(char::from(byte))
-        )),
+        None if byte > 127 => Err(DecodeError::Base58NotAscii),
+        None => Err(DecodeError::Base58Digit(char::from(byte))),
     };
 
     let n_zeros = text.iter().take_while(|byte| **byte == alphabet[0]).count();
     from_digits(&text[n_zeros..], n_zeros, 58, digit)
 }
 
-fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
+fn decode_base36(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     if text.is_empty() {
-        return Err("can not decode zero-length string".into());
+        return Err(DecodeError::Base36Empty);
     }
 
     // Go iterates over runes, so its error shows the entire invalid character instead of one byte.
@@ -204,13 +200,12 @@ fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
         .chars()
         .find(|c| !c.is_ascii_alphanumeric())
     {
-        return Err(format!("invalid base36 character ({})", quote_char(bad)));
+        return Err(DecodeError::Base36Digit(bad));
     }
 
     let digit = |byte: u8| {
-        char::from(byte)
-            .to_digit(36)
-            .ok_or_else(|| "invalid base36 character".to_string())
+        let c = char::from(byte);
+        c.to_digit(36).ok_or(DecodeError::Base36Digit(c))
     };
     let n_zeros = text.iter().take_while(|byte| **byte == b'0').count();
     from_digits(&text[n_zeros..], n_zeros, 36, digit)
@@ -221,8 +216,8 @@ fn from_digits(
     text: &[u8],
     n_zeros: usize,
     base: u32,
-    digit: impl Fn(u8) -> Result<u32, String>,
-) -> Result<Vec<u8>, String> {
+    digit: impl Fn(u8) -> Result<u32, DecodeError>,
+) -> Result<Vec<u8>, DecodeError> {
     // The number is held in 32-bit words, least significant first.
     let mut limbs: Vec<u32> = Vec::with_capacity(text.len() / 4 + 1);
 
@@ -256,7 +251,7 @@ fn from_digits(
     Ok(out)
 }
 
-fn decode_binary(text: &[u8]) -> Result<Vec<u8>, String> {
+fn decode_binary(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut padded = vec![b'0'; (8 - text.len() % 8) % 8];
     padded.extend_from_slice(text);
 
@@ -265,39 +260,29 @@ fn decode_binary(text: &[u8]) -> Result<Vec<u8>, String> {
         .map(|bits| {
             bits.iter().try_fold(0u8, |byte, bit| match bit {
                 b'0' | b'1' => Ok(byte << 1 | (bit - b'0')),
-                _ => Err(format!(
-                    "error while conversion: strconv.ParseInt: parsing {}: invalid syntax",
-                    crate::go::quote::quote(&String::from_utf8_lossy(bits))
-                )),
+                _ => Err(DecodeError::Base2(String::from_utf8_lossy(bits).into())),
             })
         })
         .collect()
 }
 
-fn decode_hex(text: &[u8]) -> Result<Vec<u8>, String> {
+fn decode_hex(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut out = Vec::with_capacity(text.len() / 2);
     for pair in text.chunks(2) {
+        // As in Go, an invalid last digit is reported before the odd length.
         let high = hex_digit(pair[0])?;
         match pair.get(1) {
             Some(low) => out.push(high << 4 | hex_digit(*low)?),
-            None => return Err("encoding/hex: odd length hex string".into()),
+            None => return Err(DecodeError::HexLength),
         }
     }
     Ok(out)
 }
 
-fn hex_digit(byte: u8) -> Result<u8, String> {
-    let c = char::from(byte);
-    if let Some(digit) = c.to_digit(16) {
-        return Ok(digit as u8);
-    }
-
-    // Go's `%#U` format includes the character only if it is printable.
-    let is_printable = matches!(c, '\\' | '\'') || !quote_char(c).contains('\\');
-    if is_printable {
-        Err(format!("encoding/hex: invalid byte: U+{byte:04X} '{c}'"))
-    } else {
-        Err(format!("encoding/hex: invalid byte: U+{byte:04X}"))
+fn hex_digit(byte: u8) -> Result<u8, DecodeError> {
+    match char::from(byte).to_digit(16) {
+        Some(digit) => Ok(digit as u8),
+        None => Err(DecodeError::HexDigit(byte)),
     }
 }
 
@@ -305,8 +290,8 @@ fn is_line_end(byte: &u8) -> bool {
     matches!(byte, b'\n' | b'\r')
 }
 
-fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u8>, String> {
-    let corrupt = |at: usize| Err(format!("illegal base32 data at input byte {at}"));
+fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u8>, DecodeError> {
+    let corrupt = |at: usize| Err(DecodeError::Corrupt { base: 32, at });
     let text: Vec<u8> = text
         .iter()
         .copied()
@@ -366,8 +351,8 @@ fn base32_padding_error(group: &[u8], n_digits: usize) -> Option<usize> {
     matches!(n_digits, 3 | 6).then_some(n_digits)
 }
 
-fn decode_base64(text: &[u8], alphabet: &[u8; 64], padded: bool) -> Result<Vec<u8>, String> {
-    let corrupt = |at: usize| Err(format!("illegal base64 data at input byte {at}"));
+fn decode_base64(text: &[u8], alphabet: &[u8; 64], padded: bool) -> Result<Vec<u8>, DecodeError> {
+    let corrupt = |at: usize| Err(DecodeError::Corrupt { base: 64, at });
     let mut out = Vec::with_capacity(text.len() * 3 / 4 + 3);
     let mut bits = 0u32;
     let mut n_digits = 0;
@@ -437,17 +422,13 @@ fn base64_padding_error(text: &[u8], start: usize, n_digits: usize) -> Option<us
     (at < text.len()).then_some(at)
 }
 
-fn decode_emoji(text: &[u8]) -> Result<Vec<u8>, String> {
+fn decode_emoji(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let text = crate::go::query::lossy(text);
     let mut out = Vec::with_capacity(text.len() / 4);
     for (at, c) in text.char_indices() {
         match multibase::decode(format!("🚀{c}")) {
             Ok((_, bytes)) => out.extend(bytes),
-            Err(_) => {
-                return Err(format!(
-                    "illegal base256emoji data at input byte {at}, char: '{c}'"
-                ));
-            }
+            Err(_) => return Err(DecodeError::Emoji { at, found: c }),
         }
     }
     Ok(out)
@@ -536,8 +517,8 @@ mod tests {
         ];
         for (input, expected) in cases {
             assert_eq!(
-                decode(input.as_bytes()),
-                Err(expected.to_string()),
+                decode(input.as_bytes()).unwrap_err().to_string(),
+                expected,
                 "{input}"
             );
         }

@@ -5,21 +5,35 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::base::{self, Text};
-use super::cid_fast;
+use super::{DecodeError, check_id_length, cid_fast};
+
+pub(super) type Multihash = multihash::Multihash<64>;
 
 /// Multihash code of sha2-256, the only hash that a CIDv0 can use.
 const SHA2_256: u64 = 0x12;
 
-/// Maximum digest size of a [`Cid`].
-const MAX_DIGEST_BYTES: usize = 64;
+/// Text that is no CID. The messages are those of go-cid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CidError {
+    #[error("invalid cid: cid too short")]
+    TooShort,
+    #[error("invalid cid: {0}")]
+    Text(DecodeError),
+    /// The text decodes, but not to a CID. Go repeats the prefix in this case.
+    #[error("invalid cid: invalid cid: {0}")]
+    Binary(DecodeError),
+    #[error("invalid cid: trailing bytes in data buffer passed to cid Cast")]
+    TrailingBytes,
+}
 
-/// Parses a CID in any multibase. Error messages match go-cid's and start with `invalid cid:`.
-pub fn parse_cid(text: &str) -> Result<Cid, String> {
+/// Parses a CID in any multibase.
+pub fn parse_cid(text: &str) -> Result<Cid, CidError> {
     parse_cid_bytes(text.as_bytes())
 }
 
 /// Like [`parse_cid`], for input that may not be valid UTF-8.
-pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, String> {
+pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, CidError> {
     cid_fast::parse(text).map_or_else(|| parse_general(text), Ok)
 }
 
@@ -37,38 +51,43 @@ pub fn max_block_bytes(cid: &Cid) -> usize {
 }
 
 /// The general CID parser, which accepts every encoding and produces the error messages.
-pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
+pub(super) fn parse_general(text: &[u8]) -> Result<Cid, CidError> {
     if text.len() < 2 {
-        return Err(invalid("cid too short".into()));
+        return Err(CidError::TooShort);
     }
+    // A CIDv0 is a bare multihash in base58, without the prefix that names a multibase.
     if text.len() == 46 && text.starts_with(b"Qm") {
-        return parse_v0(text).map_err(invalid);
+        return parse_base58_hash(text)
+            .and_then(new_v0)
+            .map_err(CidError::Text);
     }
 
-    let bytes = base::decode(text).map_err(invalid)?;
-    // Go repeats the `invalid cid:` prefix if the text decodes but the binary CID is invalid.
-    let (cid, len) = read_cid(&bytes).map_err(|error| invalid(invalid(error)))?;
+    let bytes = base::decode(text).map_err(CidError::Text)?;
+    let (cid, len) = read_cid(&bytes).map_err(CidError::Binary)?;
     if len != bytes.len() {
-        return Err(invalid(
-            "trailing bytes in data buffer passed to cid Cast".into(),
-        ));
+        return Err(CidError::TrailingBytes);
     }
     Ok(cid)
 }
 
-/// Parses a CIDv0, which is a multihash in base58.
-fn parse_v0(text: &[u8]) -> Result<Cid, String> {
-    let bytes = base::decode_base58(text).map_err(|_| "input isn't valid multihash".to_owned())?;
-    let (hash, len) = read_multihash(&bytes)?;
-    if len != bytes.len() {
-        return Err(inconsistent_length(&hash, len));
-    }
+/// Parses a multihash in base58.
+pub(super) fn parse_base58_hash(text: &[u8]) -> Result<Multihash, DecodeError> {
+    check_id_length(text)?;
+    let bytes = base::decode_base58(text).map_err(|_| DecodeError::HashNotBase58)?;
 
-    Cid::new_v0(hash).map_err(|_| format!("invalid hash for cidv0 {}-{}", hash.code(), hash.size()))
+    let (hash, found) = read_multihash(&bytes)?;
+    if found != bytes.len() {
+        let expected = hash.size();
+        return Err(DecodeError::HashLength { expected, found });
+    }
+    Ok(hash)
 }
 
-fn invalid(error: String) -> String {
-    format!("invalid cid: {error}")
+fn new_v0(hash: Multihash) -> Result<Cid, DecodeError> {
+    Cid::new_v0(hash).map_err(|_| DecodeError::CidV0Hash {
+        code: hash.code(),
+        size: hash.size(),
+    })
 }
 
 /// Formats a CID without allocating: base58 for CIDv0, lower-case base32 for CIDv1.
@@ -87,20 +106,15 @@ pub fn cid_text(cid: &Cid) -> Text {
 }
 
 /// Reads a binary CID from the start of `bytes`. Also returns the number of bytes read.
-fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
+fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), DecodeError> {
     if bytes.len() > 2 && bytes.starts_with(&[SHA2_256 as u8, 32]) {
-        let Some(digest) = bytes.get(2..34) else {
-            return Err("not enough bytes for cid v0".into());
-        };
-        let hash = wrap(SHA2_256, digest)?;
-        return Ok((Cid::new_v0(hash).map_err(|error| error.to_string())?, 34));
+        let digest = bytes.get(2..34).ok_or(DecodeError::CidV0Cut)?;
+        return Ok((new_v0(wrap(SHA2_256, digest)?)?, 34));
     }
 
     let (version, rest) = read_varint(bytes)?;
     if version != 1 {
-        return Err(format!(
-            "expected 1 as the cid version number, got: {version}"
-        ));
+        return Err(DecodeError::CidVersion(version));
     }
 
     let (codec, rest) = read_varint(rest)?;
@@ -108,58 +122,42 @@ fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
     Ok((Cid::new_v1(codec, hash), bytes.len() - rest.len() + len))
 }
 
-/// Reads a multihash from the start of `bytes`, with go-multihash's errors. Also returns the number
-/// of bytes read.
-pub(super) fn read_multihash(bytes: &[u8]) -> Result<(multihash::Multihash<64>, usize), String> {
+/// Reads a multihash from the start of `bytes`. Also returns the number of bytes read.
+pub(super) fn read_multihash(bytes: &[u8]) -> Result<(Multihash, usize), DecodeError> {
     if bytes.len() < 2 {
-        return Err("multihash too short. must be >= 2 bytes".into());
+        return Err(DecodeError::HashTooShort);
     }
 
     let (code, rest) = read_varint(bytes)?;
     let (len, rest) = read_varint(rest)?;
     if len > i32::MAX as u64 {
-        return Err("digest too long, supporting only <= 2^31-1".into());
+        return Err(DecodeError::DigestOverflow);
     }
 
-    let Some(digest) = rest.get(..len as usize) else {
-        return Err("length greater than remaining number of bytes in buffer".into());
-    };
+    let digest = rest.get(..len as usize).ok_or(DecodeError::DigestCut)?;
     Ok((wrap(code, digest)?, bytes.len() - rest.len() + digest.len()))
 }
 
-pub(super) fn inconsistent_length(hash: &multihash::Multihash<64>, found: usize) -> String {
-    format!(
-        "multihash length inconsistent: expected {}; got {found}",
-        hash.size()
-    )
+fn wrap(code: u64, digest: &[u8]) -> Result<Multihash, DecodeError> {
+    Multihash::wrap(code, digest).map_err(|_| DecodeError::DigestTooLong(digest.len()))
 }
 
-fn wrap(code: u64, digest: &[u8]) -> Result<multihash::Multihash<64>, String> {
-    multihash::Multihash::wrap(code, digest).map_err(|_| {
-        format!(
-            "digests of more than {MAX_DIGEST_BYTES} bytes are not supported, got {}",
-            digest.len()
-        )
-    })
-}
-
-/// Reads a varint of at most 63 bits and returns the remaining bytes. Error messages match
-/// go-varint's.
-fn read_varint(bytes: &[u8]) -> Result<(u64, &[u8]), String> {
+/// Reads a varint of at most 63 bits and returns the remaining bytes.
+fn read_varint(bytes: &[u8]) -> Result<(u64, &[u8]), DecodeError> {
     let mut value = 0u64;
     for (i, &byte) in bytes.iter().enumerate() {
         if i >= 9 || (i == 8 && byte >= 0x80) {
-            return Err("varints larger than uint63 not supported".into());
+            return Err(DecodeError::VarintOverflow);
         }
         if byte < 0x80 {
             if byte == 0 && i > 0 {
-                return Err("varint not minimally encoded".into());
+                return Err(DecodeError::VarintNotMinimal);
             }
             return Ok((value | u64::from(byte) << (7 * i), &bytes[i + 1..]));
         }
         value |= u64::from(byte & 0x7f) << (7 * i);
     }
-    Err("varints malformed, could not reach the end".into())
+    Err(DecodeError::VarintCut)
 }
 
 /// Serialises a CID as a JSON string, and `None` as `null`.
@@ -314,7 +312,11 @@ mod tests {
             ),
         ];
         for (input, expected) in cases {
-            assert_eq!(parse_cid(input), Err(expected.to_string()), "{input}");
+            assert_eq!(
+                parse_cid(input).unwrap_err().to_string(),
+                expected,
+                "{input}"
+            );
         }
         assert!(parse_cid_bytes(b"\xff\xff").is_err());
         assert!(parse_cid(&format!("f0155004{}", "00".repeat(65))).is_err());

@@ -170,7 +170,7 @@ impl Claim {
 
     /// Names the party for a reader, as in `the token "ci"`.
     pub fn describe(&self) -> String {
-        if let Some((name, _)) = self.party.as_link() {
+        if let Some((name, _)) = self.party.as_share() {
             return format!("a link into the published name {name:?}");
         }
 

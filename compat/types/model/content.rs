@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Cid, Document, FileKind, parse_cid};
+use crate::api;
 use crate::go::query::path_escape_raw;
 
 /// Maximum number of CIDs in [`ContentFormat::Blocks`].
@@ -123,7 +124,7 @@ impl ContentEntry {
     }
 
     /// Fails with advice for the user unless the entry is a file.
-    pub fn require_file(&self) -> Result<(), String> {
+    pub fn require_file(&self) -> Result<(), api::Error> {
         let advice = match self.kind {
             FileKind::File => return Ok(()),
             FileKind::Directory => "a directory; list it, or download it as a whole",
@@ -132,7 +133,10 @@ impl ContentEntry {
                 "not UnixFS; the REST API sends it with format=car"
             }
         };
-        Err(format!("{:?} is {advice}", self.name))
+        Err(api::Error::bad_request(format!(
+            "{:?} is {advice}",
+            self.name
+        )))
     }
 }
 

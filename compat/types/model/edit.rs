@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::options::{expiry, parse_int, parse_origin};
-use super::{Multiaddr, PinOptions, multiaddr_text};
+use super::{Multiaddr, OptionsError, PinOptions, multiaddr_text};
 use crate::go::query::Query;
-use crate::go::quote::quote;
 use crate::go::time::Time;
 
 /// Prefix of the query parameters that set a metadata entry.
 const META_PREFIX: &str = "meta-";
 
 /// The query parameter that removes a metadata entry. It may be repeated.
-const REMOVE_META: &str = "remove-meta";
+pub(super) const REMOVE_META: &str = "remove-meta";
 
 /// The query parameters of an edit, apart from those for metadata.
-const PARAMETERS: [&str; 7] = [
+pub(super) const PARAMETERS: [&str; 7] = [
     "name",
     "replication",
     "replication-min",
@@ -55,13 +54,9 @@ impl PinEdit {
 
     /// Parses an edit from a query. An empty value clears the name, expiry or origins. Unknown
     /// parameters are an error.
-    pub fn from_query(query: &Query) -> Result<Self, String> {
+    pub fn from_query(query: &Query) -> Result<Self, OptionsError> {
         if let Some((key, _)) = query.iter().find(|(key, _)| !is_known(key)) {
-            return Err(format!(
-                "an edit cannot change {}: it takes {}, meta-… and {REMOVE_META}",
-                quote(key),
-                PARAMETERS.join(", ")
-            ));
+            return Err(OptionsError::NotEditable(key.to_owned()));
         }
 
         let mut edit = Self {
@@ -160,7 +155,7 @@ fn is_known(key: &str) -> bool {
 }
 
 /// Parses the replication factor `name`. The parameter `replication` takes precedence.
-fn factor(query: &Query, name: &str) -> Result<Option<i64>, String> {
+fn factor(query: &Query, name: &'static str) -> Result<Option<i64>, OptionsError> {
     let name = if query.contains("replication") {
         "replication"
     } else {
@@ -172,7 +167,7 @@ fn factor(query: &Query, name: &str) -> Result<Option<i64>, String> {
 
     match parse_int(name, query.get(name))? {
         Some(factor) => Ok(Some(factor)),
-        None => Err(format!("parameter {name} has no value")),
+        None => Err(OptionsError::NoValue(name)),
     }
 }
 
@@ -196,7 +191,7 @@ fn metadata_changes(query: &Query) -> BTreeMap<String, Option<String>> {
 mod tests {
     use super::*;
 
-    fn read(query: &str) -> Result<PinEdit, String> {
+    fn read(query: &str) -> Result<PinEdit, OptionsError> {
         PinEdit::from_query(&Query::parse(query))
     }
 
@@ -291,7 +286,7 @@ mod tests {
                 "multiaddress does not contain peer ID",
             ),
         ] {
-            let error = read(query).unwrap_err();
+            let error = read(query).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{query}: {error}");
         }
     }

@@ -12,7 +12,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
 use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers};
-use super::{Cid, Metric, PeerId, Pin, TrackerStatus, excerpt, parse_cid, parse_peer_id};
+use super::{
+    Cid, CidError, Metric, PeerId, PeerIdError, Pin, TrackerStatus, excerpt, parse_cid,
+    parse_peer_id,
+};
 use crate::api::failure::PinFailure;
 use crate::go::json;
 use crate::go::quote::quote;
@@ -321,9 +324,25 @@ pub struct EventFilter {
     pub peers: Vec<PeerId>,
 }
 
+/// An invalid item in one of the lists of an [`EventFilter`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum EventFilterError {
+    #[error(
+        "there are no events of type {}; there are {}",
+        quote(.0),
+        EventKind::names().collect::<Vec<_>>().join(", ")
+    )]
+    Kind(String),
+    #[error("error decoding Cid {}: {}", quote(&excerpt(.0)), .1)]
+    Cid(String, CidError),
+    #[error("error decoding peer {}: {}", quote(&excerpt(.0)), .1)]
+    Peer(String, PeerIdError),
+}
+
 impl EventFilter {
-    /// Parses a filter from three comma-separated lists. The error names the invalid item.
-    pub fn parse(kinds: &str, cids: &str, peers: &str) -> Result<Self, String> {
+    /// Parses a filter from three comma-separated lists.
+    pub fn parse(kinds: &str, cids: &str, peers: &str) -> Result<Self, EventFilterError> {
         Ok(Self {
             kinds: items(kinds).map(kind_item).collect::<Result<_, _>>()?,
             cids: items(cids).map(cid_item).collect::<Result<_, _>>()?,
@@ -360,24 +379,16 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
         .filter(|item| !item.is_empty())
 }
 
-fn kind_item(text: &str) -> Result<EventKind, String> {
-    EventKind::parse(text).ok_or_else(|| {
-        let known = EventKind::names().collect::<Vec<_>>().join(", ");
-        format!(
-            "there are no events of type {}; there are {known}",
-            quote(text)
-        )
-    })
+fn kind_item(text: &str) -> Result<EventKind, EventFilterError> {
+    EventKind::parse(text).ok_or_else(|| EventFilterError::Kind(text.to_owned()))
 }
 
-fn cid_item(text: &str) -> Result<Cid, String> {
-    parse_cid(text)
-        .map_err(|cause| format!("error decoding Cid {}: {cause}", quote(&excerpt(text))))
+fn cid_item(text: &str) -> Result<Cid, EventFilterError> {
+    parse_cid(text).map_err(|cause| EventFilterError::Cid(text.to_owned(), cause))
 }
 
-fn peer_item(text: &str) -> Result<PeerId, String> {
-    parse_peer_id(text)
-        .map_err(|cause| format!("error decoding peer {}: {cause}", quote(&excerpt(text))))
+fn peer_item(text: &str) -> Result<PeerId, EventFilterError> {
+    parse_peer_id(text).map_err(|cause| EventFilterError::Peer(text.to_owned(), cause))
 }
 
 /// The wire format of an event stream.
@@ -575,7 +586,11 @@ mod tests {
 
     #[test]
     fn filter_errors_name_the_invalid_item() {
-        let refused = |kinds, cids, peers| EventFilter::parse(kinds, cids, peers).unwrap_err();
+        let refused = |kinds, cids, peers| {
+            EventFilter::parse(kinds, cids, peers)
+                .unwrap_err()
+                .to_string()
+        };
         assert!(
             refused("pinned,x", "", "")
                 .starts_with("there are no events of type \"x\"; there are alive, ")

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::peer::deserialize_some_peer;
 use super::why::write_peer;
-use super::{Document, PeerId, Pin};
-use crate::go::quote::quote;
+use super::{Document, PeerId, Pin, QueryError};
 
 /// Maximum length of a file name in bytes.
 pub const MAX_FILE_NAME_BYTES: usize = 255;
@@ -49,15 +48,11 @@ impl FileKind {
     }
 
     /// Parses the name of a kind.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, QueryError> {
         let kind = Self::ALL.into_iter().find(|kind| kind.as_str() == text);
-        let known = || Self::ALL.map(Self::as_str).join(", ");
         kind.ok_or_else(|| {
-            format!(
-                "invalid kind {}: it must be one of {}",
-                quote(text),
-                known()
-            )
+            let known = Self::ALL.map(Self::as_str).join(", ");
+            QueryError::invalid("kind", text, format!("be one of {known}"))
         })
     }
 }

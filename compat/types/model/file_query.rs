@@ -1,8 +1,7 @@
 //! Queries that filter and sort pins by the size, kind or file name of their content.
 
-use super::{FileInfo, FileKind, Pin, PinQuery};
+use super::{FileInfo, FileKind, Pin, PinQuery, QueryError};
 use crate::go::query::Query;
-use crate::go::quote::quote;
 
 /// A sort order by a fact about the content. Pins for which that fact is unknown are omitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,9 +55,9 @@ impl From<PinQuery> for FileQuery {
 
 impl FileQuery {
     /// Parses query parameters. As in a [`PinQuery`], an invalid `filter` selects all pin types.
-    pub fn from_query(query: &Query) -> Result<Self, String> {
+    pub fn from_query(query: &Query) -> Result<Self, QueryError> {
         if query.is_altered(|key| key == "file_name") {
-            return Err("the parameter file_name is not UTF-8".into());
+            return Err(QueryError::FileNameNotUtf8);
         }
 
         let order = query.get("sort");
@@ -79,7 +78,7 @@ impl FileQuery {
             "" => None,
             text => Some(FileKind::parse(text)?),
         };
-        let size = |key: &str| parse_size(key, query.get(key));
+        let size = |key| parse_size(key, query.get(key));
         Ok(Self {
             pins: pins.unwrap_or_default(),
             file_name: query.get("file_name").to_owned(),
@@ -151,17 +150,14 @@ impl FileQuery {
 }
 
 /// Parses the value of the parameter `key` as a number of bytes. An empty value gives `None`.
-fn parse_size(key: &str, text: &str) -> Result<Option<u64>, String> {
+fn parse_size(key: &'static str, text: &str) -> Result<Option<u64>, QueryError> {
     if text.is_empty() {
         return Ok(None);
     }
 
     match text.parse() {
         Ok(size) => Ok(Some(size)),
-        Err(_) => Err(format!(
-            "invalid {key} {}: it must be a number of bytes",
-            quote(text)
-        )),
+        Err(_) => Err(QueryError::invalid(key, text, "be a number of bytes")),
     }
 }
 
@@ -169,7 +165,7 @@ fn parse_size(key: &str, text: &str) -> Result<Option<u64>, String> {
 mod tests {
     use super::*;
 
-    fn parse(pairs: &[(&str, &str)]) -> Result<FileQuery, String> {
+    fn parse(pairs: &[(&str, &str)]) -> Result<FileQuery, QueryError> {
         let mut query = Query::default();
         for (key, value) in pairs {
             query.set(*key, *value);
@@ -208,7 +204,7 @@ mod tests {
                 "invalid sort \"x\": it must be one of cid, name, created, expires, size, kind",
             ),
         ] {
-            let error = parse(&[(key, value)]).unwrap_err();
+            let error = parse(&[(key, value)]).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
     }

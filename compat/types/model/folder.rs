@@ -5,11 +5,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
-use super::{Cid, ContentPath, FileKind, NameVersion, PinOptions, excerpt};
+use super::{Cid, ContentPath, FileKind, NameVersion, PinOptions};
 use crate::go::query::path_escape_raw;
-use crate::go::quote::quote;
 use crate::go::time::Time;
-use crate::values::parse_duration;
+use crate::values::{ValueError, parse_duration};
 
 /// Maximum number of changes in one request.
 pub const MAX_FOLDER_CHANGES: usize = 1000;
@@ -110,10 +109,10 @@ pub struct ChangedFolder {
     /// The version that has the changes.
     #[serde(flatten)]
     pub version: NameVersion,
-    /// The names of the links that a removal has ended.
+    /// The names of the shares that a removal has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_links: Vec<String>,
-    /// The names of the links to enclosing directories that still show something removed.
+    /// The names of the shares of enclosing directories that still show something removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remaining_links: Vec<String>,
 }
@@ -237,7 +236,7 @@ pub enum FolderMoment {
 impl FolderMoment {
     /// Parses the number of a version, an age such as `2d`, a time or a date. These are in UTC by
     /// default, and a date stands for the end of its day.
-    pub fn parse(text: &str, now: Time) -> Result<Self, String> {
+    pub fn parse(text: &str, now: Time) -> Result<Self, ValueError> {
         if let Ok(number) = text.parse() {
             return Ok(Self::Version(number));
         }
@@ -254,11 +253,7 @@ impl FolderMoment {
                 let nanos = now.unix_nanos().saturating_sub(age.0);
                 Ok(Self::Time(Time::from_unix_nanos(nanos)))
             }
-            _ => Err(format!(
-                "{} is neither the number of a version, an age such as 2d, nor a time such as \
-                 2027-01-31 or 2027-01-31T12:00:00Z",
-                quote(&excerpt(text))
-            )),
+            _ => Err(ValueError::Moment(text.to_owned())),
         }
     }
 }

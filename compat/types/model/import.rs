@@ -2,6 +2,7 @@
 //! [`AddedOutput`].
 
 use super::AddedOutput;
+use crate::values::ValueError;
 
 /// The options of Kubo's `add` that the Go implementation lacks. The default gives the same DAGs as
 /// that implementation.
@@ -96,14 +97,12 @@ impl Default for DirectoryLimits {
 }
 
 impl DirectoryLimits {
-    /// Checks a HAMT fanout. The error has Kubo's text.
-    pub fn check_fanout(fanout: i64) -> Result<usize, String> {
+    /// Checks a HAMT fanout.
+    pub fn check_fanout(fanout: i64) -> Result<usize, ValueError> {
         let valid = usize::try_from(fanout)
             .ok()
             .filter(|n| n.is_power_of_two() && (8..=1024).contains(n));
-        valid.ok_or_else(|| {
-            format!("HAMT fanout must be a power of 2, between 8 and 1024 (got {fanout})")
-        })
+        valid.ok_or(ValueError::Fanout(fanout))
     }
 }
 

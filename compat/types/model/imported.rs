@@ -178,9 +178,9 @@ mod tests {
 
     const CID: &str = "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq";
 
-    fn read(keys: &str) -> Result<Pin, String> {
+    fn read(keys: &str) -> serde_json::Result<Pin> {
         let pin = serde_json::from_str::<ImportedPin>(&format!("{{\"cid\":\"{CID}\"{keys}}}"));
-        pin.map(|pin| pin.0).map_err(|reason| reason.to_string())
+        pin.map(|pin| pin.0)
     }
 
     #[test]
@@ -195,7 +195,7 @@ mod tests {
                 "mode \"indirect\" is not known; it can be recursive or",
             ),
         ] {
-            let reason = read(keys).unwrap_err();
+            let reason = read(keys).unwrap_err().to_string();
             assert!(
                 reason.starts_with(&format!("pin {CID}: {expected}")),
                 "{reason}"

@@ -307,7 +307,7 @@ mod tests {
 
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
 
-    fn info(status: TrackerStatus, name: &str) -> Result<PinInfo, String> {
+    fn info(status: TrackerStatus, name: &str) -> Result<PinInfo, Box<dyn std::error::Error>> {
         Ok(PinInfo {
             cid: parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq")?,
             name: name.into(),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_error_does_not_overwrite_pin_fields() -> Result<(), String> {
+    fn cluster_error_does_not_overwrite_pin_fields() -> Result<(), Box<dyn std::error::Error>> {
         let mut global = info(TrackerStatus::CLUSTER_ERROR, "first")?.into_global();
         assert_eq!(global.name, "first");
         global.add(info(TrackerStatus::PINNED, "second")?);

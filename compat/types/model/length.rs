@@ -15,18 +15,24 @@ pub(super) const MAX_MULTIADDR_BYTES: usize = 4096;
 /// Number of characters of overlong input that an error message shows.
 const EXCERPT_CHARS: usize = 64;
 
+/// Text that exceeds one of the limits.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the text has {n_bytes} bytes, and the limit is {limit}")]
+pub struct TooLong {
+    n_bytes: usize,
+    limit: usize,
+}
+
 /// Rejects text that is too long to be a CID, peer ID or IPNS name. Call this before passing
 /// untrusted text to a third-party parser.
-pub fn check_id_length(text: impl AsRef<[u8]>) -> Result<(), String> {
+pub fn check_id_length(text: impl AsRef<[u8]>) -> Result<(), TooLong> {
     check_length(text.as_ref(), MAX_ID_BYTES)
 }
 
-pub(super) fn check_length(text: &[u8], limit: usize) -> Result<(), String> {
-    if text.len() > limit {
-        return Err(format!(
-            "the text has {} bytes, and the limit is {limit}",
-            text.len()
-        ));
+pub(super) fn check_length(text: &[u8], limit: usize) -> Result<(), TooLong> {
+    let n_bytes = text.len();
+    if n_bytes > limit {
+        return Err(TooLong { n_bytes, limit });
     }
     Ok(())
 }
@@ -45,7 +51,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::go::path::{ContentPath, parse_below_ipfs};
+    use crate::go::path::{ContentPath, InvalidPath, parse_below_ipfs};
     use crate::go::query::Query;
     use crate::model::{
         Cid, EventFilter, Id, Pin, PinOptions, PinQuery, parse_cid, parse_multiaddr, parse_peer_id,
@@ -53,7 +59,7 @@ mod tests {
 
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
 
-    fn parse_path(text: &str) -> Result<String, String> {
+    fn parse_path(text: &str) -> Result<String, InvalidPath> {
         parse_below_ipfs(text, false, parse_cid)
     }
 
@@ -84,7 +90,10 @@ mod tests {
                 for namespace in ["ipfs", "ipld", "ipns"] {
                     let path = format!("/{namespace}/{text}/a");
                     check_refused(parse_path(&path), MAX_ID_BYTES);
-                    check_refused(ContentPath::parse(&path, |_| Ok(())), MAX_ID_BYTES);
+                    check_refused(
+                        ContentPath::parse(&path, |_| Ok::<_, TooLong>(())),
+                        MAX_ID_BYTES,
+                    );
                 }
                 check_refused(PinQuery::from_query(&query("peer", &text)), MAX_ID_BYTES);
                 check_refused(EventFilter::parse("", &text, ""), MAX_ID_BYTES);
@@ -107,7 +116,7 @@ mod tests {
     #[test]
     fn long_text_of_no_known_base_gets_the_error_of_go() {
         assert_eq!(
-            parse_cid(&"a".repeat(8000)).unwrap_err(),
+            parse_cid(&"a".repeat(8000)).unwrap_err().to_string(),
             "invalid cid: selected encoding not supported"
         );
     }

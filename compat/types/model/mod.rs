@@ -17,6 +17,7 @@ pub(crate) mod cid;
 mod cid_fast;
 mod claim;
 mod content;
+mod decode_error;
 mod document;
 mod edit;
 mod event;
@@ -60,6 +61,7 @@ mod share;
 pub(crate) mod space;
 mod status;
 mod token;
+pub(crate) mod value_error;
 mod version_claim;
 mod why;
 
@@ -67,21 +69,22 @@ pub mod kubo;
 
 pub use self::activity::{Activity, FetchedPin, Waiting};
 pub use self::add::{AddParams, AddedOutput, DEFAULT_SHARD_SIZE, Format, Layout};
-pub use self::addr::{Multiaddr, multiaddr_peer, multiaddr_text, parse_multiaddr};
+pub use self::addr::{Multiaddr, MultiaddrError, multiaddr_peer, multiaddr_text, parse_multiaddr};
 pub use self::archive::{ArchiveState, ClusterSettings, HealthReport};
 pub use self::audit::{AuditPeer, AuditRow};
 pub use self::base::Text;
 pub use self::capacity::Capacity;
-pub use self::cid::{Cid, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
+pub use self::cid::{Cid, CidError, cid_text, max_block_bytes, parse_cid, parse_cid_bytes};
 pub use self::claim::{
     CLAIM_PREFIX, Claim, ClaimSize, MAX_FURTHER_ORIGINS, REVIEW_EXPIRY, REVIEW_KEY,
     REVIEW_SUCCESSOR, handover_claim, is_mark, is_reserved, larger_factors, later_expiry,
     mfs_pin_name, peers_of,
 };
 pub use self::content::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST};
+pub use self::decode_error::DecodeError;
 pub use self::document::Document;
 pub use self::edit::PinEdit;
-pub use self::event::{Event, EventBatch, EventFilter, EventForm, EventKind};
+pub use self::event::{Event, EventBatch, EventFilter, EventFilterError, EventForm, EventKind};
 pub use self::file_info::{
     FetchPercentage, FileInfo, FileKind, FilePin, MAX_FILE_NAME_BYTES, MAX_FILE_NAMES,
 };
@@ -104,7 +107,7 @@ pub use self::import::{
 pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
 pub use self::ipns_status::IpnsStatus;
-pub use self::length::{MAX_ID_BYTES, check_id_length, excerpt};
+pub use self::length::{MAX_ID_BYTES, TooLong, check_id_length, excerpt};
 #[doc(hidden)]
 pub use self::lineage::{FolderHold, LINEAGE_KEY, Lineage, VersionVector};
 pub use self::metric::{Alert, Metric};
@@ -115,20 +118,20 @@ pub use self::misc::{
 pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::names::{DEFAULT_KEEP, MAX_KEEP, NameVersion, PublishedName, VersionState};
 pub use self::omissions::{Omissions, PinsetState};
-pub use self::options::{NOT_UTF8, PinMode, PinOptions};
+pub use self::options::{NOT_UTF8, OptionsError, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::overruled::Overruled;
 pub use self::owner::Owner;
 pub(crate) use self::page_size::FirstPage;
 pub use self::page_size::{MAX_PAGE_EXCESS_BYTES, USUAL_PIN_BYTES};
 pub use self::party::{Party, PartyKind};
-pub use self::peer::{PeerId, parse_peer_id};
+pub use self::peer::{PeerId, PeerIdError, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
 pub use self::pin_names::{NAME_PREFIX, name_key};
 pub use self::privacy::Privacy;
 pub use self::query::{
-    MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, Shortlist, cid_begins, expires, is_cut,
-    place, sorted_text, sorted_time,
+    MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, QueryError, Shortlist, cid_begins, expires,
+    is_cut, place, sorted_text, sorted_time,
 };
 pub use self::raft::{RaftHealth, RaftMember};
 pub use self::removed::{ContentState, RemovedPin, RestoredPin};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::why::{read_cid, write_cid};
 use super::{Cid, FollowStatus, IpnsStatus, Lineage, Pin, VersionClaim, excerpt, parse_cid};
+use crate::api;
 use crate::go::quote::quote;
 use crate::go::time::Time;
 
@@ -246,7 +247,7 @@ impl PublishedName {
     }
 
     /// Returns the version with a number or an ID, or the latest version with a CID.
-    pub fn version(&self, wanted: &str) -> Result<&NameVersion, String> {
+    pub fn version(&self, wanted: &str) -> Result<&NameVersion, api::Error> {
         let by_cid = parse_cid(wanted)
             .ok()
             .and_then(|cid| self.versions.iter().find(|one| one.cid == cid));
@@ -258,19 +259,16 @@ impl PublishedName {
 
         let name = &self.name;
         let shown = quote(&excerpt(wanted));
-        match found[..] {
-            [version] => Ok(version),
-            [] => by_cid.ok_or_else(|| {
-                format!("{name} has no version {shown}; `names ls {name}` lists them")
-            }),
+        let message = match (&found[..], by_cid) {
+            (&[version], _) | (&[], Some(version)) => return Ok(version),
+            ([], None) => format!("{name} has no version {shown}; `names ls {name}` lists them"),
             _ => {
                 let ids: Vec<&str> = found.iter().map(|version| version.id.as_str()).collect();
-                Err(format!(
-                    "{name} has several versions {shown}; give one of their IDs: {}",
-                    ids.join(", ")
-                ))
+                let ids = ids.join(", ");
+                format!("{name} has several versions {shown}; give one of their IDs: {ids}")
             }
-        }
+        };
+        Err(api::Error::bad_request(message))
     }
 
     /// Returns the version to which a rollback goes by default: of those that were published before

@@ -7,18 +7,56 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::addr::{AddrsJson, multiaddr_peer, multiaddr_text};
 use super::cid::CidJson;
+use super::edit::{PARAMETERS, REMOVE_META};
 use super::peer::PeersJson;
 use super::{
-    Cid, Multiaddr, PeerId, PinDepth, check_id_length, parse_cid, parse_multiaddr, parse_peer_id,
+    Cid, CidError, Multiaddr, MultiaddrError, PeerId, PinDepth, TooLong, check_id_length,
+    parse_cid, parse_multiaddr, parse_peer_id,
 };
 use crate::go::query::Query;
-use crate::go::time::{Duration, Time};
+use crate::go::quote::quote;
+use crate::go::time::{Duration, DurationError, Time, TimeError};
 
 /// Prefix of the query parameters that set a metadata entry.
 const META_PREFIX: &str = "meta-";
 
 /// Go's error message for an attempt to store a pin whose name or metadata is not valid UTF-8.
 pub const NOT_UTF8: &str = "string field contains invalid UTF-8";
+
+/// An invalid query parameter of a pin, an add or an edit. For a pin and an add, the messages are
+/// those of Go's `api` package, which words the same fault in three ways.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OptionsError {
+    #[error("parameter {0} invalid")]
+    Invalid(&'static str),
+    #[error("{0} parameter is invalid")]
+    UnknownChoice(&'static str),
+    #[error("parameter shard_size is invalid")]
+    ShardSize,
+    #[error("error decoding user-allocations: {0}")]
+    Allocations(TooLong),
+    #[error("expire-at cannot be parsed: {0}")]
+    ExpireAt(TimeError),
+    #[error("expire-in cannot be parsed: {0}")]
+    ExpireIn(DurationError),
+    #[error("expire-in duration too short")]
+    ExpiresTooSoon,
+    #[error("error decoding update option parameter: {0}")]
+    Update(CidError),
+    #[error("error decoding multiaddress: {0}")]
+    Origin(MultiaddrError),
+    #[error("multiaddress does not contain peer ID: protocol not found in multiaddr")]
+    OriginWithoutPeer,
+    #[error("parameter {0} has no value")]
+    NoValue(&'static str),
+    #[error(
+        "an edit cannot change {}: it takes {}, meta-… and {REMOVE_META}",
+        quote(.0),
+        PARAMETERS.join(", ")
+    )]
+    NotEditable(String),
+}
 
 /// How much of a DAG is pinned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -97,7 +135,7 @@ impl PinOptions {
     /// Parses query parameters. `expire-in` is relative to the current time. Parameters are checked
     /// in Go's order, so the first error has the same message as in Go (`PinOptions.FromQuery` in
     /// `api/types.go`).
-    pub fn from_query(query: &Query) -> Result<Self, String> {
+    pub fn from_query(query: &Query) -> Result<Self, OptionsError> {
         let mut options = Self {
             name: query.get("name").to_string(),
             mode: PinMode::parse(query.get("mode")),
@@ -105,7 +143,7 @@ impl PinOptions {
         };
 
         let both = query.get("replication");
-        let factor = |name: &str| {
+        let factor = |name: &'static str| {
             let text = if both.is_empty() {
                 query.get(name)
             } else {
@@ -118,7 +156,7 @@ impl PinOptions {
 
         options.shard_size = match query.get("shard-size") {
             "" => 0,
-            text => parse_uint(text).ok_or("parameter shard_size is invalid")?,
+            text => parse_uint(text).ok_or(OptionsError::ShardSize)?,
         };
 
         let allocations = query.get("user-allocations");
@@ -131,8 +169,7 @@ impl PinOptions {
 
         let update = query.get("pin-update");
         if !update.is_empty() {
-            let cid = parse_cid(update)
-                .map_err(|error| format!("error decoding update option parameter: {error}"))?;
+            let cid = parse_cid(update).map_err(OptionsError::Update)?;
             options.pin_update = Some(cid);
         }
 
@@ -243,10 +280,9 @@ impl PinOptions {
 }
 
 /// Parses a comma-separated list of peer IDs. Invalid ones are skipped, unless they are too long.
-fn parse_allocations(text: &str) -> Result<Vec<PeerId>, String> {
+fn parse_allocations(text: &str) -> Result<Vec<PeerId>, OptionsError> {
     for peer in text.split(',') {
-        check_id_length(peer)
-            .map_err(|error| format!("error decoding user-allocations: {error}"))?;
+        check_id_length(peer).map_err(OptionsError::Allocations)?;
     }
 
     let peers = text.split(',').filter_map(|peer| parse_peer_id(peer).ok());
@@ -262,14 +298,14 @@ fn join<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
 }
 
 /// Parses an integer like Go's `strconv.Atoi`. Empty text yields `None`.
-pub(super) fn parse_int(name: &str, text: &str) -> Result<Option<i64>, String> {
+pub(super) fn parse_int(name: &'static str, text: &str) -> Result<Option<i64>, OptionsError> {
     if text.is_empty() {
         return Ok(None);
     }
     // Rust's integer parser accepts the same syntax as Go's.
     text.parse()
         .map(Some)
-        .map_err(|_| format!("parameter {name} invalid"))
+        .map_err(|_| OptionsError::Invalid(name))
 }
 
 /// Parses a number like Go's `strconv.ParseUint`, which accepts no sign.
@@ -280,11 +316,10 @@ fn parse_uint(text: &str) -> Option<u64> {
     text.parse().ok()
 }
 
-pub(super) fn expiry(query: &Query) -> Result<Time, String> {
+pub(super) fn expiry(query: &Query) -> Result<Time, OptionsError> {
     let at = query.get("expire-at");
     if !at.is_empty() {
-        return Time::parse_rfc3339(at)
-            .map_err(|error| format!("expire-at cannot be parsed: {error}"));
+        return Time::parse_rfc3339(at).map_err(OptionsError::ExpireAt);
     }
 
     let span = query.get("expire-in");
@@ -292,10 +327,9 @@ pub(super) fn expiry(query: &Query) -> Result<Time, String> {
         return Ok(Time::ZERO);
     }
 
-    let span =
-        Duration::parse(span).map_err(|error| format!("expire-in cannot be parsed: {error}"))?;
+    let span = Duration::parse(span).map_err(OptionsError::ExpireIn)?;
     if span < Duration::from_secs(1) {
-        return Err("expire-in duration too short".into());
+        return Err(OptionsError::ExpiresTooSoon);
     }
     Ok(Time::now().add(span))
 }
@@ -312,14 +346,11 @@ fn metadata(query: &Query) -> BTreeMap<String, String> {
     metadata
 }
 
-pub(super) fn parse_origin(text: &str) -> Result<Multiaddr, String> {
-    let addr =
-        parse_multiaddr(text).map_err(|error| format!("error decoding multiaddress: {error}"))?;
+pub(super) fn parse_origin(text: &str) -> Result<Multiaddr, OptionsError> {
+    let addr = parse_multiaddr(text).map_err(OptionsError::Origin)?;
     match multiaddr_peer(&addr) {
         Some(_) => Ok(addr),
-        None => {
-            Err("multiaddress does not contain peer ID: protocol not found in multiaddr".into())
-        }
+        None => Err(OptionsError::OriginWithoutPeer),
     }
 }
 

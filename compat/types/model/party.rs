@@ -53,7 +53,7 @@ const KINDS: [(&str, PartyKind); 9] = [
 
 const HANDOVER: &str = "successor/handover";
 const SHARDED_ROOT: &str = "successor/root";
-const LINK: &str = "successor/link/";
+const SHARE: &str = "successor/link/";
 
 /// Returns whether a text names a party of a known kind.
 pub(super) fn is_known(text: &str) -> bool {
@@ -137,20 +137,20 @@ impl Party {
         self.0.starts_with(SHARDED_ROOT)
     }
 
-    /// Returns the party that keeps what a link into the published name `name` shares.
-    pub fn link(name: &str, token_id: &str) -> Self {
-        Self(format!("{LINK}{name}/{token_id}"))
+    /// Returns the party that keeps what a share of the published name `name` shows.
+    pub fn share(name: &str, token_id: &str) -> Self {
+        Self(format!("{SHARE}{name}/{token_id}"))
     }
 
-    /// Returns the name and the token's ID that [`Party::link`] was given.
-    pub fn as_link(&self) -> Option<(&str, &str)> {
-        self.0.strip_prefix(LINK)?.split_once('/')
+    /// Returns the name and the token's ID that [`Party::share`] was given.
+    pub fn as_share(&self) -> Option<(&str, &str)> {
+        self.0.strip_prefix(SHARE)?.split_once('/')
     }
 
-    /// Returns the beginning of the metadata keys that mark the claims of links.
+    /// Returns the beginning of the metadata keys that mark the claims of shares.
     #[doc(hidden)]
     pub fn share_key_prefix() -> String {
-        format!("{}{LINK}", crate::CLAIM_PREFIX)
+        format!("{}{SHARE}", crate::CLAIM_PREFIX)
     }
 
     /// Returns the party of a sharded upload with a random ID.

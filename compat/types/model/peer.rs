@@ -4,54 +4,50 @@ pub use libp2p_identity::PeerId;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::base::{self, Text};
-use super::cid::{inconsistent_length, parse_cid, read_multihash};
-use super::length::check_id_length;
+use super::DecodeError;
+use super::base::Text;
+use super::cid::{CidError, Multihash, parse_base58_hash, parse_cid};
 use super::memo::{Memo, memo, with_text};
 
 /// Multicodec code of a CID that represents a libp2p public key.
 pub(super) const LIBP2P_KEY: u64 = 0x72;
 
-/// Parses a peer ID in base58 or CID form. Error messages match go-libp2p's.
-pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
-    let failed = |error: String| format!("failed to parse peer ID: {error}");
-    let hash = if text.starts_with("Qm") || text.starts_with('1') {
-        parse_base58_hash(text).map_err(failed)?
-    } else {
-        let cid = parse_cid(text).map_err(failed)?;
-        if cid.codec() != LIBP2P_KEY {
-            return Err(format!(
-                "can't convert CID of type {} to a peer ID",
-                codec_name(cid.codec())
-            ));
-        }
-        *cid.hash()
-    };
-
-    PeerId::from_multihash(hash).map_err(|hash| failed(unusable_hash(&hash)))
+/// Text that is no peer ID. The messages are those of go-libp2p.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PeerIdError {
+    #[error("failed to parse peer ID: {0}")]
+    Hash(DecodeError),
+    #[error("failed to parse peer ID: {0}")]
+    Cid(CidError),
+    #[error("can't convert CID of type {} to a peer ID", codec_name(*.0))]
+    Codec(u64),
 }
 
-/// Parses a base58 multihash. Error messages match go-multihash's.
-pub(super) fn parse_base58_hash(text: &str) -> Result<multihash::Multihash<64>, String> {
-    check_id_length(text)?;
-    let bytes = base::decode_base58(text.as_bytes())
-        .map_err(|_| "input isn't valid multihash".to_string())?;
-    let (hash, len) = read_multihash(&bytes)?;
-    if len != bytes.len() {
-        return Err(inconsistent_length(&hash, len));
-    }
-    Ok(hash)
+/// Parses a peer ID in base58 or CID form.
+pub fn parse_peer_id(text: &str) -> Result<PeerId, PeerIdError> {
+    peer_of_hash(parse_peer_hash(text)?).map_err(PeerIdError::Hash)
 }
 
-/// Returns the error message for a multihash that is not a valid peer ID.
-pub(super) fn unusable_hash(hash: &multihash::Multihash<64>) -> String {
-    match hash.code() {
-        0 => format!(
-            "invalid digest length {} for an identity multihash: expected at most 42",
-            hash.size()
-        ),
-        code => format!("invalid multihash code {code} expected sha-256 or identity"),
+/// Returns the multihash in either form of a peer ID, without checking its hash function.
+pub(super) fn parse_peer_hash(text: &str) -> Result<Multihash, PeerIdError> {
+    // In base58, a sha2-256 multihash starts with `Qm`, and an identity multihash with `1`.
+    if text.starts_with("Qm") || text.starts_with('1') {
+        return parse_base58_hash(text.as_bytes()).map_err(PeerIdError::Hash);
     }
+
+    let cid = parse_cid(text).map_err(PeerIdError::Cid)?;
+    if cid.codec() != LIBP2P_KEY {
+        return Err(PeerIdError::Codec(cid.codec()));
+    }
+    Ok(*cid.hash())
+}
+
+pub(super) fn peer_of_hash(hash: Multihash) -> Result<PeerId, DecodeError> {
+    PeerId::from_multihash(hash).map_err(|hash| match hash.code() {
+        0 => DecodeError::PeerKeyTooLong(hash.size()),
+        code => DecodeError::PeerHash(code),
+    })
 }
 
 /// Formats a codec as a quoted name, like go-multicodec. Uncommon codecs are shown as numbers.
@@ -73,7 +69,7 @@ fn codec_name(codec: u64) -> String {
 /// Formats a peer ID in base58 without allocating.
 pub(crate) fn peer_text(peer: &PeerId) -> Text {
     let mut bytes = [0; 96];
-    let len = AsRef::<multihash::Multihash<64>>::as_ref(peer)
+    let len = AsRef::<Multihash>::as_ref(peer)
         .write(&mut bytes[..])
         .unwrap_or(0);
 
@@ -89,7 +85,7 @@ thread_local! {
 /// Calls `read` with the text of a peer ID. Recent results are cached, because base58 encoding is
 /// slow.
 pub(super) fn with_peer_text<R>(peer: &PeerId, read: impl FnOnce(&str) -> R) -> R {
-    let digest = AsRef::<multihash::Multihash<64>>::as_ref(peer).digest();
+    let digest = AsRef::<Multihash>::as_ref(peer).digest();
     with_text(&TEXTS, digest, peer, || peer_text(peer).to_string(), read)
 }
 
@@ -205,7 +201,11 @@ mod tests {
             ),
         ];
         for (input, expected) in cases {
-            assert_eq!(parse_peer_id(input), Err(expected.to_string()), "{input}");
+            assert_eq!(
+                parse_peer_id(input).unwrap_err().to_string(),
+                expected,
+                "{input}"
+            );
         }
     }
 }

@@ -10,7 +10,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 
-use super::{Cid, FirstPage, GlobalPinInfo, PeerId, Pin, PinTypes, excerpt, parse_peer_id};
+use super::{
+    Cid, FirstPage, GlobalPinInfo, PeerId, PeerIdError, Pin, PinTypes, excerpt, parse_peer_id,
+};
 use crate::go::query::Query;
 use crate::go::quote::quote;
 use crate::go::time::Time;
@@ -298,15 +300,49 @@ pub struct Page<T> {
     pub next: Option<String>,
 }
 
+/// An invalid parameter of a [`PinQuery`] or a [`FileQuery`](super::FileQuery).
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum QueryError {
+    #[error("the parameters of the query are not UTF-8")]
+    NotUtf8,
+    #[error("the parameter file_name is not UTF-8")]
+    FileNameNotUtf8,
+    #[error("invalid {key} {}: it must {rule}", quote(.value))]
+    Invalid {
+        key: &'static str,
+        value: String,
+        rule: String,
+    },
+    #[error("invalid peer {}: {}", quote(&excerpt(.0)), .1)]
+    Peer(String, PeerIdError),
+    #[error("invalid cursor {}: it does not belong to this query", quote(.0))]
+    ForeignCursor(String),
+}
+
+impl QueryError {
+    /// Creates the error for a value that breaks `rule`, which completes the words "it must".
+    pub(super) fn invalid(key: &'static str, value: &str, rule: impl Into<String>) -> Self {
+        Self::Invalid {
+            key,
+            value: value.to_owned(),
+            rule: rule.into(),
+        }
+    }
+}
+
 impl PinQuery {
     /// Parses query parameters. Returns `None` if none of them belongs to a pinset query.
-    pub fn from_query(query: &Query) -> Result<Option<Self>, String> {
+    pub fn from_query(query: &Query) -> Result<Option<Self>, QueryError> {
         Self::parse(query, &[])
     }
 
     /// Like [`Self::from_query`]. The error for an unknown order also offers `further_orders`,
     /// which the caller handles itself.
-    pub(super) fn parse(query: &Query, further_orders: &[&str]) -> Result<Option<Self>, String> {
+    pub(super) fn parse(
+        query: &Query,
+        further_orders: &[&str],
+    ) -> Result<Option<Self>, QueryError> {
         let is_query_key = |key: &str| KEYS.contains(&key) || key.starts_with(META);
         // Empty parameters are ignored, except for `meta-*`, which can search for an empty value.
         let is_set = |key: &str, value: &str| {
@@ -316,7 +352,7 @@ impl PinQuery {
             return Ok(None);
         }
         if query.is_altered(is_query_key) {
-            return Err("the parameters of the query are not UTF-8".into());
+            return Err(QueryError::NotUtf8);
         }
 
         let matching = parse_match(query.get("match"))?;
@@ -514,7 +550,7 @@ impl PinQuery {
 
     /// Returns the sort key in the cursor, or `None` if the cursor is empty. Fails if it belongs to
     /// another query.
-    pub fn position(&self) -> Result<Option<Vec<u8>>, String> {
+    pub fn position(&self) -> Result<Option<Vec<u8>>, QueryError> {
         if self.cursor.is_empty() {
             return Ok(None);
         }
@@ -524,14 +560,12 @@ impl PinQuery {
             Some((checksum, place)) if *checksum == self.checksum(place) => {
                 Ok(Some(place.to_vec()))
             }
-            _ => Err(format!(
-                "invalid cursor {}: it does not belong to this query",
-                quote(&self.cursor)
-            )),
+            _ => Err(QueryError::ForeignCursor(self.cursor.clone())),
         }
     }
 
     fn checksum(&self, place: &[u8]) -> [u8; CHECKSUM_BYTES] {
+        // The page size may change between pages without invalidating the cursor.
         let query = Self {
             limit: None,
             cursor: String::new(),
@@ -550,24 +584,26 @@ impl PinQuery {
     }
 }
 
-fn parse_match(text: &str) -> Result<NameMatch, String> {
+fn parse_match(text: &str) -> Result<NameMatch, QueryError> {
     if text.is_empty() {
         return Ok(NameMatch::Exact);
     }
 
-    match NameMatch::NAMES.into_iter().find(|(_, name)| *name == text) {
-        Some((matching, _)) => Ok(matching),
-        None => Err(format!(
-            "invalid match {}: it must be one of {}",
-            quote(text),
-            NameMatch::NAMES.map(|(_, name)| name).join(", ")
-        )),
+    if let Some((matching, _)) = NameMatch::NAMES.into_iter().find(|(_, name)| *name == text) {
+        return Ok(matching);
     }
+
+    let known = NameMatch::NAMES.map(|(_, name)| name).join(", ");
+    Err(QueryError::invalid(
+        "match",
+        text,
+        format!("be one of {known}"),
+    ))
 }
 
 /// Parses the field of the parameter `sort`, and ignores its sign. The error also offers
 /// `further_orders`.
-fn parse_sort(text: &str, further_orders: &[&str]) -> Result<Option<PinSort>, String> {
+fn parse_sort(text: &str, further_orders: &[&str]) -> Result<Option<PinSort>, QueryError> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -579,63 +615,53 @@ fn parse_sort(text: &str, further_orders: &[&str]) -> Result<Option<PinSort>, St
 
     let mut known: Vec<&str> = PinSort::NAMES.map(|(_, name)| name).to_vec();
     known.extend_from_slice(further_orders);
-    Err(format!(
-        "invalid sort {}: it must be one of {}, with an optional leading -",
-        quote(text),
-        known.join(", ")
-    ))
+    let rule = format!("be one of {}, with an optional leading -", known.join(", "));
+    Err(QueryError::invalid("sort", text, rule))
 }
 
-fn parse_peer(text: &str) -> Result<Option<PeerId>, String> {
+fn parse_peer(text: &str) -> Result<Option<PeerId>, QueryError> {
     if text.is_empty() {
         return Ok(None);
     }
 
     parse_peer_id(text)
         .map(Some)
-        .map_err(|cause| format!("invalid peer {}: {cause}", quote(&excerpt(text))))
+        .map_err(|cause| QueryError::Peer(text.to_owned(), cause))
 }
 
-fn parse_everywhere(text: &str) -> Result<bool, String> {
+fn parse_everywhere(text: &str) -> Result<bool, QueryError> {
     match text {
         "" | "false" => Ok(false),
         "true" => Ok(true),
-        _ => Err(format!(
-            "invalid everywhere {}: it must be true or false",
-            quote(text)
-        )),
+        _ => Err(QueryError::invalid("everywhere", text, "be true or false")),
     }
 }
 
-fn parse_limit(text: &str) -> Result<Option<usize>, String> {
+fn parse_limit(text: &str) -> Result<Option<usize>, QueryError> {
     if text.is_empty() {
         return Ok(None);
     }
 
     match text.parse::<usize>() {
         Ok(limit @ 1..=MAX_PAGE_PINS) => Ok(Some(limit)),
-        _ => Err(format!(
-            "invalid limit {}: it must be a number from 1 to {MAX_PAGE_PINS}",
-            quote(text)
-        )),
+        _ => {
+            let rule = format!("be a number from 1 to {MAX_PAGE_PINS}");
+            Err(QueryError::invalid("limit", text, rule))
+        }
     }
 }
 
 /// Parses the value of the parameter `key` as a time. A plain date means midnight UTC at the start
 /// of that day, and an empty value gives the zero time.
-fn parse_time(key: &str, text: &str) -> Result<Time, String> {
+fn parse_time(key: &'static str, text: &str) -> Result<Time, QueryError> {
     if text.is_empty() {
         return Ok(Time::ZERO);
     }
 
+    let rule = "have the form 2026-01-31 or 2026-01-31T10:00:00Z";
     Time::parse_rfc3339(&format!("{text}T00:00:00Z"))
         .or_else(|_| Time::parse_rfc3339(text))
-        .map_err(|_| {
-            format!(
-                "invalid {key} {}: it must have the form 2026-01-31 or 2026-01-31T10:00:00Z",
-                quote(text)
-            )
-        })
+        .map_err(|_| QueryError::invalid(key, text, rule))
 }
 
 /// Selects one page of a query's results from unordered pins, holding only that page in memory.
@@ -648,7 +674,7 @@ pub struct Shortlist<'q> {
 
 impl<'q> Shortlist<'q> {
     /// Creates an empty selection. Fails if the query's cursor is invalid.
-    pub fn new(query: &'q PinQuery) -> Result<Self, String> {
+    pub fn new(query: &'q PinQuery) -> Result<Self, QueryError> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         Ok(Self {
             query,

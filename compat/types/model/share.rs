@@ -1,20 +1,20 @@
-//! Links that share one file or directory. A link is a URL with the secret of a token that may read
+//! Shares of one file or directory. A share is a URL with the secret of a token that may read
 //! nothing else.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde::{Deserialize, Serialize};
 
-use super::{ContentPath, TOKEN_PREFIX, Token, parse_cid};
+use super::{CidError, ContentPath, TOKEN_PREFIX, Token, parse_cid};
 use crate::go::time::Duration;
 
-/// The start of the path of every link. The secret, a name and any path below it follow.
+/// The start of the path of every share. The secret, a name and any path below it follow.
 pub const SHARE_PREFIX: &str = "/share/";
 
-/// How long a link works unless its creator says otherwise.
+/// How long a share works unless its creator says otherwise.
 pub const DEFAULT_SHARE_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
-/// The bytes that are escaped in a link. Mail and chat programs end a link at many others than
-/// URLs do.
+/// The bytes that are escaped in a share's URL. Mail and chat programs end a URL at many bytes that
+/// are valid in it.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// A request to share content.
@@ -23,20 +23,20 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 pub struct ShareRequest {
     /// A pin, or a file or directory in one.
     pub path: ContentPath,
-    /// The name at the end of the link. If it is empty, the content's own name is used.
+    /// The name at the end of the URL. If it is empty, the content's own name is used.
     pub file_name: String,
-    /// The name of the link's token. If it is empty, one is made from the file name.
+    /// The name of the share's token. If it is empty, one is made from the file name.
     pub token_name: String,
-    /// The lifetime of the link.
+    /// The lifetime of the share.
     pub expire_in: Duration,
-    /// The URL with which the link starts. If it is empty, the peer chooses one.
+    /// The start of the share's URL. If it is empty, the peer chooses one.
     pub address: String,
     /// The URL at which the client reaches the REST API, or empty.
     pub reached_at: String,
-    /// The published name of which the root of `path` is a version. If it is empty, the link belongs
-    /// to the pin, unless nothing but a name keeps that.
+    /// The published name of which the root of `path` is a version. If it is empty, the share
+    /// belongs to the pin, unless nothing but a name keeps that.
     pub published_name: String,
-    /// Whether the link shows the current version of the published name, whichever that is.
+    /// Whether the share shows the current version of the published name, whichever that is.
     pub is_latest: bool,
 }
 
@@ -56,7 +56,7 @@ impl ShareRequest {
     }
 }
 
-/// A new link. It cannot be retrieved again later.
+/// A new share. It cannot be retrieved again later.
 #[derive(Clone, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CreatedShare {
@@ -64,16 +64,16 @@ pub struct CreatedShare {
     pub link: String,
     /// The secret, which is also a part of the URL.
     pub token: String,
-    /// The details of the link's token.
+    /// The details of the share's token.
     #[serde(flatten)]
     pub details: Token,
-    /// A warning for the user who created the link, or empty.
+    /// A warning for the user who created the share, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
 }
 
 impl CreatedShare {
-    /// Combines a link with its token.
+    /// Combines a URL with its token.
     pub const fn new(link: String, token: String, details: Token, warning: String) -> Self {
         Self {
             link,
@@ -84,21 +84,21 @@ impl CreatedShare {
     }
 }
 
-/// Returns whether the path of a request is that of a link.
+/// Returns whether the path of a request is that of a share.
 pub fn is_share_path(path: &str) -> bool {
     let rest = path.strip_prefix(SHARE_PREFIX);
     rest.is_some_and(|rest| rest.starts_with(TOKEN_PREFIX))
 }
 
-/// Escapes a file name for the path of a link.
+/// Escapes a file name for the path of a share.
 pub fn share_segment(name: &[u8]) -> String {
     percent_encode(name, ESCAPED).to_string()
 }
 
 /// Parses a [`ContentPath`] as it appears in a URL.
-pub fn parse_content_path(text: &str) -> Result<ContentPath, String> {
+pub fn parse_content_path(text: &str) -> Result<ContentPath, CidError> {
     let (root, below) = text.split_once('/').unwrap_or((text, ""));
-    let root = parse_cid(root).map_err(|cause| cause.to_string())?;
+    let root = parse_cid(root)?;
 
     let below: Vec<u8> = percent_decode_str(below).collect();
     Ok(ContentPath::below(root, &below))

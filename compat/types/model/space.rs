@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::IpfsRepoStat;
 use crate::go::size;
-use crate::values::parse_size;
+use crate::values::ValueError;
 
 /// The word that lifts a quota.
 pub const NO_QUOTA: &str = "none";
@@ -89,12 +89,12 @@ impl Excess {
 }
 
 /// Parses a quota such as `5GB`. The word `none` gives `None`.
-pub fn parse_quota(text: &str) -> Result<Option<u64>, String> {
+pub fn parse_quota(text: &str) -> Result<Option<u64>, ValueError> {
     if text == NO_QUOTA {
         return Ok(None);
     }
 
-    let n_bytes = parse_size(text).map_err(|cause| format!("the quota {cause}, nor {NO_QUOTA}"))?;
+    let n_bytes = size::parse_bytes(text).ok_or_else(|| ValueError::Quota(text.to_owned()))?;
     Ok(Some(n_bytes))
 }
 

@@ -4,17 +4,17 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::go::quote::quote;
 use crate::go::time::{Duration, Time};
+use crate::values::ValueError;
 
 /// Prefix of every scoped token's secret. It distinguishes scoped tokens from passwords and JWTs.
 pub const TOKEN_PREFIX: &str = "ipfsc_";
 
 /// Maximum length of a token name.
-const MAX_NAME_BYTES: usize = 64;
+pub(super) const MAX_NAME_BYTES: usize = 64;
 
 /// Maximum number of names that one token can be limited to.
-const MAX_PUBLISHABLE_NAMES: usize = 8;
+pub(super) const MAX_PUBLISHABLE_NAMES: usize = 8;
 
 /// The scope of a token that adds pins, and sees and removes only its own. It is no [`Scope`],
 /// because it includes no other.
@@ -49,14 +49,9 @@ impl Scope {
     }
 
     /// Parses the name of a scope.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, ValueError> {
         let found = Self::ALL.into_iter().find(|scope| scope.as_str() == text);
-        found.ok_or_else(|| {
-            format!(
-                "the scope must be own, read, add, write or admin, not {}",
-                quote(text)
-            )
-        })
+        found.ok_or_else(|| ValueError::Scope(text.to_owned()))
     }
 }
 
@@ -117,11 +112,11 @@ pub struct ListedToken {
     /// Whether the token has the scope `own`. Its `scope` is then `add`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own: bool,
-    /// The content that the token shares as a link, as a CID or a published name, and a
+    /// The content that the token shares, as a CID or a published name, and a
     /// percent-encoded path. If there is any, the scope does not apply.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub share: String,
-    /// Whether the token is a link whose content has been removed, or whose pin has expired.
+    /// Whether the token is a share whose content has been removed, or whose pin has expired.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended: bool,
     /// The quota of a token with the scope `own`, if it has one.
@@ -198,7 +193,7 @@ pub struct TokenRequest {
 
 impl TokenRequest {
     /// Parses and validates user input. An empty `expire_in` means that the token does not expire.
-    pub fn parse(name: &str, scope: &str, expire_in: &str) -> Result<Self, String> {
+    pub fn parse(name: &str, scope: &str, expire_in: &str) -> Result<Self, ValueError> {
         check_token_name(name)?;
         Ok(Self {
             name: name.to_owned(),
@@ -209,12 +204,9 @@ impl TokenRequest {
 }
 
 /// Rejects an invalid list of the names that a token is limited to publishing.
-pub fn check_publishable_names(names: &[String]) -> Result<(), String> {
+pub fn check_publishable_names(names: &[String]) -> Result<(), ValueError> {
     if !(1..=MAX_PUBLISHABLE_NAMES).contains(&names.len()) {
-        return Err(format!(
-            "a token can publish 1 to {MAX_PUBLISHABLE_NAMES} names, not {}",
-            names.len()
-        ));
+        return Err(ValueError::NumberOfNames(names.len()));
     }
 
     names
@@ -223,7 +215,7 @@ pub fn check_publishable_names(names: &[String]) -> Result<(), String> {
 }
 
 /// Rejects token names that are too long or would need quoting in a log line, URL path or command.
-pub fn check_token_name(name: &str) -> Result<(), String> {
+pub fn check_token_name(name: &str) -> Result<(), ValueError> {
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name
             .bytes()
@@ -233,11 +225,7 @@ pub fn check_token_name(name: &str) -> Result<(), String> {
     }
 
     let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
-    Err(format!(
-        "the name of a token must have 1 to {MAX_NAME_BYTES} letters, digits, dots, dashes or \
-         underscores, and begin with a letter or digit, not {}",
-        quote(&shown)
-    ))
+    Err(ValueError::TokenName(shown))
 }
 
 /// Parses a duration like [`parse_duration`](crate::values::parse_duration), without the error.
@@ -246,17 +234,14 @@ pub fn parse_span(text: &str) -> Option<Duration> {
 }
 
 /// Parses the lifetime of a token. Empty text yields `None`.
-pub fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
+pub fn parse_lifetime(text: &str) -> Result<Option<Duration>, ValueError> {
     if text.is_empty() {
         return Ok(None);
     }
 
     match parse_span(text) {
         Some(lifetime) if lifetime >= Duration::from_secs(1) => Ok(Some(lifetime)),
-        _ => Err(format!(
-            "expire-in must be between 1s and 65535d, for example 12h or 30d, not {}",
-            quote(text)
-        )),
+        _ => Err(ValueError::Lifetime(text.to_owned())),
     }
 }
 
@@ -281,7 +266,10 @@ mod tests {
             "soon",
             "99999999999d",
         ] {
-            assert!(parse_lifetime(text).unwrap_err().contains(text), "{text}");
+            assert!(
+                parse_lifetime(text).unwrap_err().to_string().contains(text),
+                "{text}"
+            );
         }
     }
 

@@ -5,10 +5,10 @@
 //! is copied to another pin, as a Go peer's `pin update` does.
 
 use super::{CLAIM_PREFIX, Cid, Party, PartyKind, Pin, parse_cid};
-use crate::go::quote::quote;
+use crate::values::ValueError;
 
 /// Maximum length of a published name. It is that of a DNS label.
-const MAX_NAME_BYTES: usize = 63;
+pub(super) const MAX_NAME_BYTES: usize = 63;
 
 /// Number of characters of the CID that a party repeats.
 const CID_END_CHARS: usize = 8;
@@ -136,7 +136,7 @@ impl Pin {
 
 /// Rejects a published name that would need quoting in a URL or a command, or that could be taken
 /// for a CID.
-pub fn check_published_name(name: &str) -> Result<(), String> {
+pub fn check_published_name(name: &str) -> Result<(), ValueError> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let is_well_formed = name.bytes().next().is_some_and(is_plain)
         && name
@@ -144,18 +144,11 @@ pub fn check_published_name(name: &str) -> Result<(), String> {
             .all(|byte| is_plain(byte) || b"-_.".contains(&byte));
     if name.len() > MAX_NAME_BYTES || !is_well_formed {
         let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
-        return Err(format!(
-            "a published name must have 1 to {MAX_NAME_BYTES} lower-case letters, digits, dots, \
-             dashes or underscores, and begin with a letter or digit, not {}",
-            quote(&shown)
-        ));
+        return Err(ValueError::PublishedName(shown));
     }
 
     match parse_cid(name) {
-        Ok(_) => Err(format!(
-            "{} is a CID and cannot be a published name",
-            quote(name)
-        )),
+        Ok(_) => Err(ValueError::NameIsCid(name.to_owned())),
         Err(_) => Ok(()),
     }
 }

@@ -145,7 +145,7 @@ fn concurrent_versions_have_one_winner_in_any_order_and_are_chosen_by_id() {
     let name = PublishedName::from_pins(&pins).remove(0);
     pins.reverse();
     assert_eq!(PublishedName::from_pins(&pins), std::slice::from_ref(&name));
-    assert!(name.version("1").unwrap_err().contains("bbb, a01"));
+    assert!(name.version("1").unwrap_err().message.contains("bbb, a01"));
     assert_eq!(name.version("a01").unwrap().cid, cid(1));
     assert_eq!(name.version(&cid(2).to_string()).unwrap().id, "bbb");
     assert!(name.version("").is_err());

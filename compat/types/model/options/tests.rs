@@ -4,7 +4,7 @@ use super::*;
 
 const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
 
-fn parse(raw: &str) -> Result<PinOptions, String> {
+fn parse(raw: &str) -> Result<PinOptions, OptionsError> {
     PinOptions::from_query(&Query::parse(raw))
 }
 
@@ -29,7 +29,7 @@ fn empty_query_yields_defaults_and_empty_metadata() {
 }
 
 #[test]
-fn every_option_is_read() -> Result<(), String> {
+fn every_option_is_read() -> Result<(), OptionsError> {
     let options = parse(&format!(
         "name=a+b&mode=direct&replication=3&replication-min=x&shard-size=5&user-allocations=zz,{PEER}\
          &expire-at=2999-01-02T03:04:05%2B02:00&expire-in=bad&meta-a=b&meta-a=c&meta-=z\
@@ -76,7 +76,7 @@ fn undecodable_allocations_leave_an_empty_list() {
 }
 
 #[test]
-fn expire_in_is_relative_to_now() -> Result<(), String> {
+fn expire_in_is_relative_to_now() -> Result<(), OptionsError> {
     let before = Time::now();
     let options = parse("expire-in=1h30m")?;
     let span = options.expire_at.unix_nanos() - before.unix_nanos();
@@ -156,7 +156,7 @@ fn first_invalid_option_gets_go_message() {
         ("origins=/ip4/127.0.0.1/tcp/1", no_peer.into()),
     ];
     for (input, expected) in cases {
-        assert_eq!(parse(input).err(), Some(expected), "{input}");
+        assert_eq!(parse(input).unwrap_err().to_string(), expected, "{input}");
     }
     assert!(
         parse("replication=%2B2&replication-max=x").is_ok_and(|o| o.replication_factor_max == 2)
