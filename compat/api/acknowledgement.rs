@@ -1,12 +1,13 @@
 //! Tells a client that no second machine has confirmed its write.
 //!
-//! A server creates a [`Notice`] for each request, and gives it to
-//! [`ClusterApi::reporting_to`](crate::ClusterApi::reporting_to). One request can make many writes,
-//! and can stream its results, so the notice is no part of a write's result.
+//! A server creates a [`Notice`] for each request that may write, and
+//! [`Caller::api_for`](crate::access::Caller::api_for) gives it to the cluster. One request can
+//! make many writes, and can stream its results, so the notice is no part of a write's result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use cluster_http::conn::Request;
 use cluster_http::respond::Response;
 use cluster_types::headers::ONE_MACHINE;
 use futures::FutureExt as _;
@@ -47,11 +48,16 @@ impl Notice {
     }
 }
 
-/// Runs a handler, and adds [`ONE_MACHINE`] to its response if it sets `notice`.
+/// Runs a handler with `notice` as an extension of its request, and adds [`ONE_MACHINE`] to the
+/// response if it is set by then.
 pub fn around(
     notice: Notice,
-    handler: BoxFuture<'static, Response>,
+    mut request: Request,
+    handler: impl FnOnce(Request) -> BoxFuture<'static, Response>,
 ) -> BoxFuture<'static, Response> {
+    request.extensions_mut().insert(notice.clone());
+    let handler = handler(request);
+
     async move {
         let mut response = handler.await;
         if notice.is_set() {

@@ -10,6 +10,7 @@ use futures::FutureExt as _;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
 
+use crate::Code;
 use crate::access::Caller;
 
 /// Wraps `handler`, which must come after authentication. `error` builds an error response in the
@@ -25,15 +26,13 @@ pub fn layer(
 
     Arc::new(move |request, peer| {
         let caller = Caller::of(&request);
-        let token = match caller {
-            Some(Caller::Token(session)) => Some(session.token.name.as_str()),
-            _ => None,
-        };
+        let token = Caller::session(&request).map(|session| session.token.name.as_str());
 
         match admission.admit(principal(caller, &peer), token) {
             Ok(admitted) => admitted.during(handler(request, peer)),
-            Err(message) => {
-                let mut response = error(StatusCode::TOO_MANY_REQUESTS, &message);
+            Err(cause) => {
+                let mut response = error(StatusCode::TOO_MANY_REQUESTS, &cause.to_string());
+                response.extensions_mut().insert(Code::TooManyRequests);
                 // The lowest rate is one request a second, so the next one is allowed within a
                 // second.
                 let one_second = HeaderValue::from_static("1");

@@ -223,8 +223,10 @@ pub(crate) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Documen
             Refusal::WrongPath | Refusal::Forbidden(_) => &[],
         };
 
-        let (status, message) = refusal.status_and_message();
-        let mut response = respond::document(status, document(status, &message));
+        let error = refusal.to_error();
+        let status = error.status();
+        let mut response = respond::document(status, document(status, &error.message));
+        response.extensions_mut().insert(error.code);
         for challenge in challenges {
             response
                 .headers_mut()

@@ -37,8 +37,8 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// session that is already restricted cannot change its party.
     fn acting_for(&self, party: Party) -> Option<Arc<dyn ClusterApi>>;
 
-    /// Returns the API for one request, whose writes wait for a second machine as `notice` says, and
-    /// report to it.
+    /// Returns the API for one request, whose writes wait for a second machine as `notice` says,
+    /// and report to it.
     fn reporting_to(self: Arc<Self>, notice: Notice) -> Arc<dyn ClusterApi>;
 
     /// Returns this peer's identity, addresses, known peers and IPFS daemon. Succeeds even if the

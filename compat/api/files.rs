@@ -75,12 +75,12 @@ pub trait Files: Send + Sync {
     /// whether its content is still there.
     fn removed_pins(&self, since: Option<Duration>, checks_content: bool) -> Items<RemovedPin>;
 
-    /// Restores a removed pin with its options and claims. With `needs_content`, a pin whose content
-    /// is gone is refused.
+    /// Restores a removed pin with its options and claims. With `needs_content`, a pin whose
+    /// content is gone is refused.
     async fn restore_pin(&self, cid: Cid, needs_content: bool) -> Result<RestoredPin>;
 
-    /// Like [`Self::restore_pin`], for the pins of users, tokens and secrets that were removed within
-    /// the given time.
+    /// Like [`Self::restore_pin`], for the pins of users, tokens and secrets that were removed
+    /// within the given time.
     fn restore_pins(&self, since: Duration, needs_content: bool) -> Items<RestoredPin>;
 
     /// Returns what takes the space. It reads the whole pinset, unless the caller is a guest.

@@ -1,8 +1,8 @@
 //! The traits of a cluster, and what every server in front of one needs.
 //!
 //! [`ClusterApi`] has what the three APIs of the Go implementation need. It is implemented by the
-//! in-process peer, by a guest's view of that, by `RestClient` and by the fake cluster of the tests.
-//! It leads to the rest: [`Files`], [`Operations`] and [`Access`]. Long results are streams
+//! in-process peer, by a guest's view of that, by `RestClient` and by the fake cluster of the
+//! tests. It leads to the rest: [`Files`], [`Operations`] and [`Access`]. Long results are streams
 //! ([`Items`]), which yield errors as items.
 //!
 //! | module | contents |
@@ -35,12 +35,16 @@ pub mod space;
 pub mod testing;
 
 pub use cluster_types::api::{
-    CONTENT_DENIED, Code, DaemonResponse, Entry, EntryKind, Error, Existing, FetchLimits,
-    FetchProgress, Import, Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE,
-    NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_REASONS, PinRequest, Requester, Result,
-    SpaceRemedy, Upload, is_no_space, no_space_message, split_reason, with_reason,
+    CONTENT_DENIED, Code, DaemonResponse, Entry, EntryKind, Error, Existing, FAILURE_HEADER,
+    FetchLimits, FetchProgress, Import, Items, LocalBlocks, MfsWrite, NO_DESTINATION, NO_LEADER,
+    NO_SPACE, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_ERROR_CODES, PREFERS_REASONS,
+    PinRequest, Requester, Result, SpaceRemedy, Upload, is_no_space, no_space_message,
+    split_reason, with_reason,
 };
-use cluster_types::{Cid, Id, ImportEvent, NOT_UTF8, Page, Pin, PinQuery, Shortlist, Why};
+use cluster_types::{
+    Cid, Id, ImportEvent, ImportOptions, NOT_UTF8, Page, Pin, PinQuery, ReplicaCount, Shortlist,
+    Why,
+};
 use futures::future;
 use futures::stream::{self, StreamExt};
 
@@ -48,7 +52,7 @@ pub use self::allocations::resolve_allocations;
 pub use self::cluster::ClusterApi;
 pub use self::direct::keep_recursive;
 pub use self::files::{Files, PublicHosts};
-pub use self::names::{FolderUpload, NameApi, Publication};
+pub use self::names::{FolderUpload, NameApi, Publication, current_version};
 pub use self::operations::{EventFeed, Operations};
 pub use self::session::{Access, Limit, Session};
 
@@ -83,6 +87,39 @@ pub async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> Result<W
     }
 
     Ok(Why::compose(cid, pin, &status, &members, metrics))
+}
+
+/// Implements [`ClusterApi::replica_counts`] using only calls that Go peers support too.
+pub async fn composed_replica_counts<A: ClusterApi + ?Sized>(
+    api: &A,
+    cids: &[Cid],
+) -> Result<Vec<ReplicaCount>> {
+    let mut counts = Vec::new();
+    for cid in cids {
+        let pin = match api.allocation(*cid).await {
+            Ok(pin) => pin,
+            Err(error) if error.is_not_found() => continue,
+            Err(error) => return Err(error),
+        };
+        let status = api.status(*cid, false).await?;
+        counts.push(ReplicaCount::of_statuses(&pin, &status));
+    }
+    Ok(counts)
+}
+
+/// Refuses the options of an import that the Go implementation's `add` lacks.
+pub fn check_default_options(options: &ImportOptions) -> Result<()> {
+    // The IPFS proxy sets these two without being asked.
+    let mut supported = ImportOptions::default();
+    supported.full_progress_paths = options.full_progress_paths;
+    supported.unique_names = options.unique_names;
+
+    if *options != supported {
+        return Err(Error::bad_request(
+            "this cluster API supports only the default import options",
+        ));
+    }
+    Ok(())
 }
 
 /// Selects the requested page of `query` from unordered pins. Reads the entire stream but holds

@@ -11,25 +11,26 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue};
 
-use crate::ClusterApi;
+use crate::{ClusterApi, Operations};
 
 /// Adds the omissions to the response to one request.
 pub struct OmissionMarker {
-    /// `None` unless the request asks for them.
-    api: Option<Arc<dyn ClusterApi>>,
+    /// `None` unless the request asks for them, and the cluster can tell.
+    api: Option<Arc<dyn Operations>>,
     omits_offline_members: bool,
 }
 
 impl OmissionMarker {
     /// Creates the marker for a request with these headers.
     pub fn new(api: &Arc<dyn ClusterApi>, headers: &HeaderMap) -> Self {
+        let operations = prefers(headers, PREFERS_OMISSIONS).then(|| api.operations());
         Self {
-            api: prefers(headers, PREFERS_OMISSIONS).then(|| Arc::clone(api)),
+            api: operations.and_then(Result::ok),
             omits_offline_members: false,
         }
     }
 
-    /// Sets whether the response lacks [`ClusterApi::omitted_members`].
+    /// Sets whether the response lacks [`Operations::omitted_members`].
     #[must_use]
     pub const fn omitting_offline_members(mut self, omits_them: bool) -> Self {
         self.omits_offline_members = omits_them;

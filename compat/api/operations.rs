@@ -38,9 +38,9 @@ pub trait Operations: Send + Sync {
     /// Lists the members that have stopped sending pings and have not been removed.
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>>;
 
-    /// Returns the names or IDs of the members that [`peers`](crate::ClusterApi::peers), [`status_all`](crate::ClusterApi::status_all),
-    /// [`recover_all`](crate::ClusterApi::recover_all) and [`repo_gc`](crate::ClusterApi::repo_gc) leave out at present, as the Go implementation
-    /// does. They are offline, or not connected since this peer started.
+    /// Returns the names or IDs of the members that the lists of peers and statuses, recovery and
+    /// garbage collection leave out at present, as in the Go implementation. They are offline, or
+    /// not connected since this peer started.
     async fn omitted_members(&self) -> Vec<String>;
 
     /// Drains the peer with the given name or ID: it gets no new pins, and its pins move to other
@@ -99,7 +99,8 @@ pub trait Operations: Send + Sync {
     /// Replaces the file names of a pin with those of `names` that are not empty.
     async fn set_file_names(&self, cid: Cid, names: &[&str]) -> Result<FilePin>;
 
-    /// Like [`resolve`](crate::ClusterApi::resolve), for an `/ipns/` path and without the daemon's cache.
+    /// Like [`resolve`](crate::ClusterApi::resolve), for an `/ipns/` path and without the daemon's
+    /// cache.
     async fn resolve_afresh(&self, path: &str) -> Result<Cid>;
 
     /// Succeeds if the peer is ready for requests. The error gives the reason, which callers
@@ -113,7 +114,8 @@ pub trait Operations: Send + Sync {
     /// Returns how far this peer's copy of the pinset can be relied on.
     async fn pinset_state(&self) -> PinsetState;
 
-    /// Returns the state of the Raft log, or [`Error::not_raft`](crate::Error::not_raft) if the cluster does not use Raft.
+    /// Returns the state of the Raft log, or [`Error::not_raft`](crate::Error::not_raft) if the
+    /// cluster does not use Raft.
     async fn raft_health(&self) -> Result<RaftHealth>;
 
     /// Returns key figures about this peer and its cluster.
@@ -128,7 +130,7 @@ pub trait Operations: Send + Sync {
     /// Returns the download progress of the peers that are fetching a CID.
     async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>>;
 
-    /// Returns the download progress of the peers that are fetching a CID.
+    /// Like [`Self::fetching`], with each peer's progress as a percentage of the pin's size.
     async fn fetch_percentages(&self, cid: Cid) -> Result<Vec<FetchPercentage>>;
 
     /// Lists the pins whose status on the given peer differs from their status on this peer, with

@@ -107,15 +107,15 @@ pub struct Server {
 impl Server {
     /// Creates a server for `site`. Relative paths in `config` start at `config_dir`.
     ///
-    /// It accepts the scoped tokens of `cluster` for the routes that their scopes permit. `links`
-    /// serves the requests for links, which carry their own credentials.
+    /// It accepts the scoped tokens of `cluster` for the routes that their scopes permit. `shares`
+    /// serves the requests for shares, which carry their own credentials.
     pub fn new<E: Copy + Send + Sync>(
         config: &HttpApi,
         config_dir: &Path,
         site: Site<E>,
         cluster: Option<Arc<dyn ClusterApi>>,
         permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
-        links: Option<Handler>,
+        shares: Option<Handler>,
     ) -> Result<Self, Error> {
         let admission = cluster.as_ref().and_then(|cluster| cluster.admission());
         let own_routes = match site.facility {
@@ -156,11 +156,11 @@ impl Server {
         let facility = site.facility;
         let is_authenticated = !guard.is_open();
         let api = handler(config, site, guard, admission, permissions);
-        let handler: Handler = match links {
+        let handler: Handler = match shares {
             None => api,
-            Some(links) => Arc::new(move |request: Request, peer| {
+            Some(shares) => Arc::new(move |request: Request, peer| {
                 if cluster_types::is_share_path(request.uri().path()) {
-                    links(request, peer)
+                    shares(request, peer)
                 } else {
                     api(request, peer)
                 }
@@ -469,23 +469,22 @@ impl<E: Copy> Router<E> {
             let response = (self.reject)(refusal);
             return async { response }.boxed();
         }
-        let is_write = !request.method().is_safe();
-        if is_write {
-            Caller::record_write(&request);
-        }
 
         let query = Query::parse(request.uri().query().unwrap_or_default());
-        let mut answer = (self.answer)(
-            endpoint,
-            Call {
+        let handler = |request| {
+            let call = Call {
                 params,
                 query,
                 request,
-            },
-        );
-        if is_write {
-            answer = acknowledgement::around(Notice::default(), answer);
-        }
+            };
+            (self.answer)(endpoint, call)
+        };
+        let answer = if request.method().is_safe() {
+            handler(request)
+        } else {
+            Caller::record_write(&request);
+            acknowledgement::around(Notice::default(), request, handler)
+        };
 
         let custom = Arc::clone(&self.custom);
         async move {

@@ -33,8 +33,8 @@ pub trait Access: Send + Sync {
     /// Waits until a token is revoked or expires, and returns the message for its client.
     fn token_ended(&self, token: &Token) -> BoxFuture<'static, String>;
 
-    /// Records that the client of a token has sent a request that may change state. `request` is the
-    /// HTTP method and path.
+    /// Records that the client of a token has sent a request that may change state. `request` is
+    /// the HTTP method and path.
     fn record_write(&self, token: &Token, request: &str);
 
     /// Creates a scoped token, and records its creator.
@@ -57,8 +57,8 @@ pub trait Access: Send + Sync {
     /// Creates a share and its token. Fails if the peer has no address that others can reach.
     async fn create_share(&self, request: ShareRequest, creator: &str) -> Result<CreatedShare>;
 
-    /// Verifies the secret of a share, and that the share has not ended. Returns the path below which
-    /// the caller must keep the session's reads.
+    /// Verifies the secret of a share, and that the share has not ended. Returns the path below
+    /// which the caller must keep the session's reads.
     async fn open_share(&self, secret: &str) -> Result<(Session, ContentPath)>;
 
     /// Returns whether the peer knows an address at which other machines can open its shares.
@@ -105,8 +105,8 @@ impl Session {
         }
     }
 
-    /// Waits until the token is revoked or expires, and returns the message for the client. The HTTP
-    /// servers then end the session's request.
+    /// Waits until the token is revoked or expires, and returns the message for the client. The
+    /// HTTP servers then end the session's request.
     pub fn ended(&self) -> BoxFuture<'static, String> {
         self.issuer.token_ended(&self.token)
     }

@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn listed_names_and_addresses_are_allowed() {
         let allowed = ["a.example", "*.b.example", "c.example:8443"].map(String::from);
-        assert_eq!(check_allowed_hosts("restapi", &allowed), Ok(()));
+        check_allowed_hosts("restapi", &allowed).unwrap();
         for host in [
             "a.example:9094",
             "a.example.",
@@ -200,7 +200,7 @@ mod tests {
     fn invalid_allowed_hosts_are_named_in_the_error() {
         for host in ["https://a.example", "*", "", "a.*.example", "a.example/"] {
             let refusal = check_allowed_hosts("restapi", &[host.to_owned()]).unwrap_err();
-            assert!(refusal.contains(&quote(host)), "{refusal}");
+            assert!(refusal.to_string().contains(&quote(host)), "{refusal}");
         }
     }
 }

@@ -16,7 +16,8 @@
 //!   names.
 //! - A token with the scope `own` is refused everywhere but on a few routes of the REST API and the
 //!   pinning service.
-//! - The secret of a link is no credential here. Links bypass the guard, and have their own handler.
+//! - The secret of a share is no credential here. Shares bypass the guard, and have their own
+//!   handler.
 //! - A request with a scoped token ends when the token is revoked or expires, whatever state the
 //!   request is in.
 //! - The guard removes the query parameter `api-auth`, so that no handler can pass it on.
@@ -58,7 +59,8 @@ pub(crate) use self::origins::refuse_cross_origin_writes;
 pub use self::own::OwnRoutes;
 pub(crate) use self::wildcard::wildcard_layer;
 pub use self::wildcard::{Wildcard, origin_refusal};
-use crate::{ClusterApi, Session};
+use crate::acknowledgement::Notice;
+use crate::{ClusterApi, Code, Error, Session};
 
 /// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,11 +96,20 @@ impl Caller {
     }
 
     /// Returns the [`ClusterApi`] that should handle a request: the session of its scoped token, or
-    /// else `api`.
+    /// else `api`. Its writes report to the request's [`Notice`], which a read lacks.
     pub fn api_for(request: &Request, api: &Arc<dyn ClusterApi>) -> Arc<dyn ClusterApi> {
+        let api = Self::session(request).map_or(api, |session| &session.api);
+        match request.extensions().get::<Notice>() {
+            Some(notice) => Arc::clone(api).reporting_to(notice.clone()),
+            None => Arc::clone(api),
+        }
+    }
+
+    /// Returns the session of a request that was made with a scoped token.
+    pub fn session(request: &Request) -> Option<&Session> {
         match Self::of(request) {
-            Some(Self::Token(session)) => Arc::clone(&session.api),
-            _ => Arc::clone(api),
+            Some(Self::Token(session)) => Some(session),
+            _ => None,
         }
     }
 
@@ -106,14 +117,14 @@ impl Caller {
     /// or MFS.
     #[doc(hidden)]
     pub fn may_write(request: &Request) -> bool {
-        !matches!(Self::of(request), Some(Self::Token(session)) if session.token.scope < Scope::Write)
+        Self::session(request).is_none_or(|session| session.token.scope >= Scope::Write)
     }
 
     /// Records a mutating request in the event log if the request was made with a scoped token.
     #[doc(hidden)]
     pub fn record_write(request: &Request) {
-        if let Some(Self::Token(session)) = Self::of(request) {
-            session.api.record_write(&format!(
+        if let Some(session) = Self::session(request) {
+            session.record_write(&format!(
                 "{} {}",
                 request.method(),
                 redact(request.uri().path())
@@ -127,7 +138,7 @@ impl Caller {
         let Self::Token(session) = self else {
             return None;
         };
-        Some(Cutoff::new(session.api.session_ended()))
+        Some(Cutoff::new(session.ended()))
     }
 
     /// Checks that this caller may send a request for `path` that needs the scope `needed`.
@@ -142,7 +153,8 @@ impl Caller {
         is_own_route: impl FnOnce() -> bool,
     ) -> Result<(), Refusal> {
         match self {
-            Self::Token(Session { token, api }) if api.is_limited_to_own_pins() => {
+            Self::Token(session) if session.is_guest => {
+                let token = &session.token;
                 // On a follower, every token has the scope `read`.
                 let has_scope = token.scope > Scope::Read || needed == Scope::Read;
                 if is_own_route() && has_scope {
@@ -155,8 +167,8 @@ impl Caller {
                     )))
                 }
             }
-            Self::Token(Session { token, api }) if !api.publishable_names().is_empty() => {
-                let names = api.publishable_names();
+            Self::Token(session) if !session.publishable_names.is_empty() => {
+                let names = &session.publishable_names;
                 let is_allowed = name.is_some_and(|name| {
                     name.is_empty() || names.iter().any(|allowed| allowed == name)
                 });
@@ -165,7 +177,7 @@ impl Caller {
                 } else {
                     Err(Refusal::Forbidden(format!(
                         "the token {:?} can only publish, list and roll back {}",
-                        token.name,
+                        session.token.name,
                         names.join(", ")
                     )))
                 }
@@ -430,15 +442,15 @@ impl Guard {
         let token = auth::password_or_token(line).filter(|secret| secret.starts_with(TOKEN_PREFIX));
         match (token, &self.cluster) {
             (Some(token), Some(cluster)) => {
-                let session = cluster.authenticate(&token).await;
-                session
-                    .map(Caller::Token)
-                    .map_err(|cause| Refusal::BadScopedToken(cause.message))
+                let access = cluster.access().map_err(Refusal::BadScopedToken)?;
+                let session = access.authenticate(&token).await;
+                session.map(Caller::Token).map_err(Refusal::BadScopedToken)
             }
             _ if self.is_open() => Ok(Caller::Anonymous),
-            (Some(_), None) => Err(Refusal::BadScopedToken(
-                "this port does not accept scoped tokens".into(),
-            )),
+            (Some(_), None) => Err(Refusal::BadScopedToken(Error::new(
+                Code::Unauthorized,
+                "this port does not accept scoped tokens",
+            ))),
             (None, _) => Err(refusal),
         }
     }
@@ -452,7 +464,7 @@ impl Guard {
     }
 }
 
-/// Passes the request of a link to `handler` like that of any other token, which ends with it.
+/// Passes the request of a share to `handler` like that of any other token, which ends with it.
 #[doc(hidden)]
 pub async fn handle_share(
     session: Session,
@@ -492,7 +504,10 @@ async fn handle_as(
 
     request.extensions_mut().insert(cutoff.clone());
     let handled = cutoff.run(handler(request, peer)).await;
-    let mut response = handled.unwrap_or_else(|reason| reject(Refusal::BadScopedToken(reason)));
+    let mut response = handled.unwrap_or_else(|reason| {
+        let cause = Error::new(Code::TokenEnded, reason);
+        reject(Refusal::BadScopedToken(cause))
+    });
     response.extensions_mut().insert(cutoff);
     response
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use cluster_http::respond::Response;
 use http::StatusCode;
 
-use cluster_http::respond::Response;
+use crate::{Code, Error};
 
 /// The reason why authentication or authorisation of a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +17,7 @@ pub enum Refusal {
     /// The bearer token is neither a valid JWT nor a configured secret.
     BadToken,
     /// The scoped token is invalid, for the given reason.
-    BadScopedToken(String),
+    BadScopedToken(Error),
     /// The secret is valid but may not access the requested path.
     WrongPath,
     /// The request is forbidden, for the given reason.
@@ -27,17 +28,24 @@ impl Refusal {
     /// Returns the HTTP status and the error message for the client.
     #[doc(hidden)]
     pub fn status_and_message(&self) -> (StatusCode, String) {
-        let unauthorized =
-            |reason: &str| (StatusCode::UNAUTHORIZED, format!("unauthorized: {reason}"));
-        let forbidden = |reason: &str| (StatusCode::FORBIDDEN, format!("forbidden: {reason}"));
-        match self {
-            Self::Missing => unauthorized("no auth provided"),
-            Self::WrongPassword => unauthorized("access denied"),
-            Self::BadToken => unauthorized("invalid token"),
-            Self::BadScopedToken(reason) => unauthorized(reason),
-            Self::WrongPath => forbidden("this secret does not allow this path"),
-            Self::Forbidden(reason) => forbidden(reason),
-        }
+        let error = self.to_error();
+        (error.status(), error.message)
+    }
+
+    pub(crate) fn to_error(&self) -> Error {
+        let (code, reason) = match self {
+            Self::Missing => (Code::Unauthorized, "no auth provided"),
+            Self::WrongPassword => (Code::Unauthorized, "access denied"),
+            Self::BadToken => (Code::Unauthorized, "invalid token"),
+            Self::BadScopedToken(cause) if cause.code == Code::TokenEnded => {
+                (cause.code, cause.message.as_str())
+            }
+            // Even a failure of the peer to check the token is a 401.
+            Self::BadScopedToken(cause) => (Code::Unauthorized, cause.message.as_str()),
+            Self::WrongPath => return Error::forbidden("this secret does not allow this path"),
+            Self::Forbidden(reason) => return Error::forbidden(reason),
+        };
+        Error::new(code, format_args!("unauthorized: {reason}"))
     }
 }
 

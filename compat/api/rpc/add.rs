@@ -18,10 +18,11 @@ use cluster_types::go::query::{Query, parse_switch};
 use cluster_types::rpc::{Failure, MAX_PIN_NAME_BYTES};
 use cluster_types::{AddParams, DirectoryLimits, FileMetadata, Format, ImportOptions, Layout};
 
-pub use self::defaults::ImportDefaults;
+pub use self::defaults::{DefaultsError, ImportDefaults};
 pub use self::output::{AddEvent, Output};
 use super::call::{self, Call, parse_int};
 use super::commands::ADD;
+use crate::{Error, Result};
 
 /// Maximum size of an inlined block in Kubo.
 const KUBO_MAX_INLINE: i64 = 128;
@@ -77,7 +78,9 @@ impl AddRequest {
             }
         }
 
-        let (params, mut import) = given.resolve(defaults, base).map_err(Failure::new)?;
+        let (params, mut import) = given
+            .resolve(defaults, base)
+            .map_err(|cause| Failure::new(cause.message))?;
         import.unique_names = true;
 
         let output = Output {
@@ -100,12 +103,12 @@ impl AddRequest {
 
 /// Reads the [`REST_OPTIONS`] of `POST /add`, and adjusts `params` to them. `mode` is a file mode
 /// only if it starts with a digit, because it also names the pin mode.
-pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptions, String> {
+pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptions> {
     for name in ["to-files", "cid-base"] {
         if !query.get(name).is_empty() {
-            return Err(format!(
+            return Err(Error::bad_request(format!(
                 "{name} is not supported by the REST API; use the IPFS proxy"
-            ));
+            )));
         }
     }
 
@@ -118,7 +121,7 @@ pub fn rest_options(query: &Query, params: &mut AddParams) -> Result<ImportOptio
             kubo_query.set(name, value);
         }
     }
-    let given = Given(call::options(&ADD, &kubo_query)?);
+    let given = Given(call::options(&ADD, &kubo_query).map_err(Error::bad_request)?);
 
     if given.flag("trickle") {
         params.layout = Layout::Trickle;
@@ -162,13 +165,13 @@ impl Given {
         &self,
         defaults: &ImportDefaults,
         mut params: AddParams,
-    ) -> Result<(AddParams, ImportOptions), String> {
+    ) -> Result<(AddParams, ImportOptions)> {
         for name in ["nocopy", "fscache"] {
             if self.flag(name) {
-                return Err(format!(
+                return Err(Error::bad_request(format!(
                     "{name} is not supported, because there is no filestore; add the files \
                      without it"
-                ));
+                )));
             }
         }
 
@@ -185,9 +188,9 @@ impl Given {
         let is_sha256 = params.hash.eq_ignore_ascii_case("sha2-256");
         let version = match self.number("cid-version").or(defaults.cid_version) {
             Some(..=0) | None if is_sha256 => Ok(0),
-            Some(0) => Err("CIDv0 only supports sha2-256".to_owned()),
+            Some(0) => Err(Error::bad_request("CIDv0 only supports sha2-256")),
             Some(-1 | 1) | None => Ok(1),
-            Some(other) => Err(format!("unknown CID version: {other}")),
+            Some(other) => Err(Error::bad_request(format!("unknown CID version: {other}"))),
         };
         let raw_leaves = self.optional_flag("raw-leaves").or(defaults.raw_leaves);
         params.raw_leaves = raw_leaves.unwrap_or(version == Ok(1));
@@ -213,15 +216,15 @@ impl Given {
     }
 
     /// Names the pin after `pin-name`, unless it already has a name.
-    fn apply_pin_name(&self, params: &mut AddParams) -> Result<(), String> {
+    fn apply_pin_name(&self, params: &mut AddParams) -> Result<()> {
         let Some(name) = self.text("pin-name") else {
             return Ok(());
         };
         if name.len() > MAX_PIN_NAME_BYTES {
-            return Err(format!(
+            return Err(Error::bad_request(format!(
                 "pin name is {} bytes (max {MAX_PIN_NAME_BYTES} bytes)",
                 name.len()
-            ));
+            )));
         }
 
         if params.options.name.is_empty() {
@@ -231,16 +234,20 @@ impl Given {
     }
 
     /// Refuses options that exclude each other, in the order in which Kubo checks them.
-    fn check_combinations(&self, pins: bool) -> Result<(), String> {
+    fn check_combinations(&self, pins: bool) -> Result<()> {
         let has_to_files = self.text("to-files").is_some();
         if has_to_files && self.flag("only-hash") {
-            return Err("only-hash and to-files options are not compatible".into());
+            return Err(Error::bad_request(
+                "only-hash and to-files options are not compatible",
+            ));
         }
         if !pins && self.text("pin-name").is_some() {
-            return Err("pin-name option requires pin to be set".into());
+            return Err(Error::bad_request("pin-name option requires pin to be set"));
         }
         if has_to_files && self.flag("wrap-with-directory") {
-            return Err("wrap-with-directory and to-files options are not compatible".into());
+            return Err(Error::bad_request(
+                "wrap-with-directory and to-files options are not compatible",
+            ));
         }
         Ok(())
     }
@@ -252,7 +259,7 @@ impl Given {
         defaults: &ImportDefaults,
         params: &mut AddParams,
         asks_for_raw_leaves: bool,
-    ) -> Result<ImportOptions, String> {
+    ) -> Result<ImportOptions> {
         let mut import = ImportOptions::default();
         import.inline_limit = self.inline_limit()?;
         import.directories = defaults.directories;
@@ -265,10 +272,9 @@ impl Given {
         let preserves_metadata = import.preserve_mode || import.preserve_mtime;
         if preserves_metadata || is_set("mode") || is_set("mtime") {
             if asks_for_raw_leaves {
-                return Err(
-                    "raw-leaves can't be used with UnixFS metadata like mode or modification time"
-                        .into(),
-                );
+                return Err(Error::bad_request(
+                    "raw-leaves can't be used with UnixFS metadata like mode or modification time",
+                ));
             }
             params.raw_leaves = false;
         }
@@ -278,9 +284,9 @@ impl Given {
         let max_file_links = self.number("max-file-links").or(defaults.max_file_links);
         if let Some(links) = max_file_links.and_then(positive) {
             if !(2..=MAX_FILE_LINKS).contains(&links) {
-                return Err(format!(
+                return Err(Error::bad_request(format!(
                     "max-file-links is {links}, not 2 to {MAX_FILE_LINKS}"
-                ));
+                )));
             }
             import.max_file_links = links;
         }
@@ -288,15 +294,16 @@ impl Given {
             import.directories.max_links = positive(links);
         }
         if let Some(fanout) = self.number("max-hamt-fanout") {
-            import.directories.hamt_fanout = DirectoryLimits::check_fanout(fanout)?;
+            import.directories.hamt_fanout =
+                DirectoryLimits::check_fanout(fanout).map_err(Error::bad_request)?;
         }
 
         if params.format == Format::Car
             && let Some(name) = self.first_unixfs_option()
         {
-            return Err(format!(
+            return Err(Error::bad_request(format!(
                 "{name} cannot be used with format=car, because a CAR file has finished blocks"
-            ));
+            )));
         }
         Ok(import)
     }
@@ -318,23 +325,23 @@ impl Given {
         numbers.into_iter().find(|name| self.text(name).is_some())
     }
 
-    fn inline_limit(&self) -> Result<Option<usize>, String> {
+    fn inline_limit(&self) -> Result<Option<usize>> {
         if !self.flag("inline") {
             return Ok(None);
         }
 
         match self.number("inline-limit") {
-            Some(limit) if limit > KUBO_MAX_INLINE => Err(format!(
+            Some(limit) if limit > KUBO_MAX_INLINE => Err(Error::bad_request(format!(
                 "inline-limit {limit} exceeds maximum allowed size of {KUBO_MAX_INLINE} bytes"
-            )),
-            Some(limit) if limit > MAX_INLINE => Err(format!(
+            ))),
+            Some(limit) if limit > MAX_INLINE => Err(Error::bad_request(format!(
                 "inline-limit {limit} is not supported; use at most {MAX_INLINE} bytes"
-            )),
+            ))),
             limit => Ok(limit.and_then(|limit| usize::try_from(limit).ok())),
         }
     }
 
-    fn metadata(&self) -> Result<FileMetadata, String> {
+    fn metadata(&self) -> Result<FileMetadata> {
         let unsigned = |name: &str| {
             self.number(name)
                 .and_then(|number| u32::try_from(number).ok())
@@ -344,12 +351,14 @@ impl Given {
         let mtime = match (self.number("mtime").unwrap_or(0), unsigned("mtime-nsecs")) {
             (0, 0) => None,
             (0, _) => {
-                return Err(
-                    r#"option "mtime-nsecs" requires "mtime" to be provided as well"#.into(),
-                );
+                return Err(Error::bad_request(
+                    r#"option "mtime-nsecs" requires "mtime" to be provided as well"#,
+                ));
             }
             (_, 1_000_000_000..) => {
-                return Err("mtime nanoseconds must be in range [1, 999999999]".into());
+                return Err(Error::bad_request(
+                    "mtime nanoseconds must be in range [1, 999999999]",
+                ));
             }
             time => Some(time),
         };

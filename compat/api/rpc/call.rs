@@ -41,13 +41,51 @@ pub struct Call {
 /// The files in the multipart body of a request.
 pub type Files = Multipart<RequestBody>;
 
+/// Why a request does not match the signature of its command. It is reported with status 400.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ParseError {
+    /// The body lacks the file argument with this name.
+    #[error("file argument '{0}' is required")]
+    MissingFile(&'static str),
+    /// The argument with this name is missing.
+    #[error("argument {} is required", quote(.0))]
+    MissingArgument(&'static str),
+    /// An option that is no list has several values.
+    #[error("expected key {} to have only a single value, received [{}]", .0, .1.join(" "))]
+    Repeated(&'static str, Vec<String>),
+    /// An option is given under two of its names.
+    #[error("duplicate command options were provided ({} and {})", quote(.0), quote(.1))]
+    Duplicate(String, String),
+    /// An option that is not implemented has another value than its default.
+    #[error("option {} is not supported with the value {}; leave it out", quote(.0), quote(.1))]
+    Unsupported(&'static str, String),
+    /// A value does not have the type of its option.
+    #[error("could not convert {} to type \"{kind}\" (for option \"-{key}\")", describe(.value))]
+    WrongType {
+        /// The name by which the request gives the option.
+        key: String,
+        /// The value in the request.
+        value: String,
+        /// Go's name of the type.
+        kind: &'static str,
+    },
+}
+
+fn describe(value: &str) -> String {
+    if value.is_empty() {
+        "empty value".to_owned()
+    } else {
+        format!("value {}", quote(value))
+    }
+}
+
 impl Call {
-    /// Parses a request for a command. The error is the message for a 400 response.
+    /// Parses a request for a command.
     pub fn parse(
         signature: &Signature,
         arg: Option<&str>,
         request: Request,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ParseError> {
         let raw_query = long_query::of(&request);
         let mut query = Query::parse(&raw_query);
         let paths = Query::parse_paths(&raw_query);
@@ -203,7 +241,7 @@ fn check_required_args(
     signature: &Signature,
     n_args: usize,
     headers: &HeaderMap,
-) -> Result<(), String> {
+) -> Result<(), ParseError> {
     let is_form = headers
         .get(CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().starts_with(b"multipart/form-data"));
@@ -216,13 +254,13 @@ fn check_required_args(
     for (at, wanted) in required.enumerate() {
         match wanted.kind {
             ArgKind::File if !is_form => {
-                return Err(format!("file argument '{}' is required", wanted.name));
+                return Err(ParseError::MissingFile(wanted.name));
             }
             ArgKind::File => {}
             ArgKind::TextOrBody if is_form && at < n_texts => {}
             ArgKind::Text | ArgKind::TextOrBody => {
                 if n_args <= at {
-                    return Err(format!("argument {} is required", quote(wanted.name)));
+                    return Err(ParseError::MissingArgument(wanted.name));
                 }
             }
         }
@@ -277,7 +315,7 @@ fn split_radix(number: &str) -> (&str, u32) {
 pub(super) fn options(
     signature: &Signature,
     query: &Query,
-) -> Result<Vec<(&'static str, String)>, String> {
+) -> Result<Vec<(&'static str, String)>, ParseError> {
     let mut found: Vec<(&'static str, String)> = Vec::new();
     for (key, _) in query.iter() {
         let mut declared = signature.options.iter().chain(GLOBAL);
@@ -291,20 +329,14 @@ pub(super) fn options(
 
         let values: Vec<&str> = query.get_all(key).collect();
         if values.len() > 1 && option.kind != Kind::Texts {
-            return Err(format!(
-                "expected key {name} to have only a single value, received [{}]",
-                values.join(" ")
-            ));
+            let values = values.into_iter().map(str::to_owned).collect();
+            return Err(ParseError::Repeated(name, values));
         }
 
         let value = values.first().copied().unwrap_or_default();
         check(option, key, value)?;
         if option.treatment == Treatment::Unsupported && !is_default(option, value) {
-            let name = quote(name);
-            let value = quote(value);
-            return Err(format!(
-                "option {name} is not supported with the value {value}; leave it out"
-            ));
+            return Err(ParseError::Unsupported(name, value.to_owned()));
         }
 
         found.push((name, values.join(",")));
@@ -327,7 +359,7 @@ fn is_default(option: &Opt, value: &str) -> bool {
 }
 
 /// Checks that `value` has the type of `option`. `key` is the name that the request used.
-fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {
+fn check(option: &Opt, key: &str, value: &str) -> Result<(), ParseError> {
     let (kind, is_valid) = match option.kind {
         Kind::Bool => ("bool", parse_switch(value).is_some()),
         Kind::Int => (
@@ -345,14 +377,9 @@ fn check(option: &Opt, key: &str, value: &str) -> Result<(), String> {
         return Ok(());
     }
 
-    let value = if value.is_empty() {
-        "empty value".to_owned()
-    } else {
-        format!("value {}", quote(value))
-    };
-    Err(format!(
-        "could not convert {value} to type {} (for option {})",
-        quote(kind),
-        quote(&format!("-{key}"))
-    ))
+    Err(ParseError::WrongType {
+        key: key.to_owned(),
+        value: value.to_owned(),
+        kind,
+    })
 }

@@ -4,26 +4,35 @@
 //! normalisation of stored pins), and every pin completes immediately. Tests can seed its state,
 //! inject failures and inspect the calls it received.
 
+mod files;
+mod operations;
 mod setup;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use cluster_http::admission::Admission;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain,
-    GlobalPinInfo, GlobalRepoGc, HealthSummary, Id, ImportEvent, ImportOptions, IpfsId,
-    IpfsRepoStat, Metric, Multiaddr, Orphan, PeerId, Pin, PinAtRisk, PinInfo, PinInfoShort,
-    PinMode, PinMove, PinOptions, PinTypes, RepoGc, Summary, TrackerStatus, Version, Why,
-    parse_cid, parse_multiaddr, parse_peer_id,
+    About, AddParams, AddedOutput, Alert, Bandwidths, Cid, ConnectGraph, Drain, GlobalPinInfo,
+    GlobalRepoGc, HealthSummary, Id, ImportEvent, IpfsId, IpfsRepoStat, Metric, Multiaddr, Orphan,
+    Page, Party, PeerId, Pin, PinAtRisk, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions,
+    PinQuery, PinTypes, Privacy, Purpose, ReplicaCount, RepoGc, Summary, TrackerStatus, Version,
+    Why, parse_cid, parse_multiaddr, parse_peer_id,
 };
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::events::EventLog;
-use crate::{ClusterApi, EntryKind, Error, EventFeed, Items, Result, Upload, composed_why};
+use crate::acknowledgement::Notice;
+use crate::listing::{Confirmations, PinsetOutline};
+use crate::{
+    Access, ClusterApi, DaemonResponse, EntryKind, Error, FetchLimits, FetchProgress, Files,
+    Import, Items, MfsWrite, Operations, PinRequest, Requester, Result, Upload,
+    composed_replica_counts, page_among,
+};
 
 /// Id of the cluster peer in the recorded fixtures.
 pub const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
@@ -88,7 +97,7 @@ impl FakeCluster {
         }
     }
 
-    /// Returns the event log that backs [`ClusterApi::events`].
+    /// Returns the event log that backs [`Operations::events`].
     pub fn event_log(&self) -> &EventLog {
         &self.events
     }
@@ -203,10 +212,8 @@ impl FakeCluster {
                 *factor = -1;
             }
         }
-        options
-            .check_factors()
-            .and_then(|()| options.check_expiry())
-            .map_err(Error::internal)?;
+        options.check_factors().map_err(Error::internal)?;
+        options.check_expiry().map_err(Error::internal)?;
         if let Some(source) = options.pin_update.filter(|source| *source != pin.cid) {
             let source = state.pins.get(&source).ok_or_else(Error::not_found)?;
             let name = std::mem::take(&mut options.name);
@@ -274,6 +281,19 @@ impl Default for FakeCluster {
     fn default() -> Self {
         Self::new()
     }
+}
+
+fn not_offered(what: &str) -> Error {
+    Error::internal(format!("{what} is not offered by this peer"))
+}
+
+fn items_not_offered<T: Send + 'static>(what: &str) -> Items<T> {
+    stream::iter([Err(not_offered(what))]).boxed()
+}
+
+/// Returns the error with which a Go peer responds to a route that it lacks.
+fn no_route() -> Error {
+    Error::absent("not found")
 }
 
 /// Normalises a pin's fields as if the pin had been stored in a real pinset and read back.
@@ -467,29 +487,6 @@ impl ClusterApi for FakeCluster {
             .collect())
     }
 
-    async fn why(&self, cid: Cid) -> Result<Why> {
-        let known = self.begin_call("why")?.why_overrides.get(&cid).cloned();
-        match known {
-            Some(why) => Ok(why),
-            None => composed_why(self, cid).await,
-        }
-    }
-
-    async fn summary(&self) -> Result<Summary> {
-        let refused = || Error::internal("a summary is not offered by this peer");
-        self.begin_call("summary")?
-            .summary
-            .clone()
-            .ok_or_else(refused)
-    }
-
-    async fn health_summary(&self) -> Result<HealthSummary> {
-        self.begin_call("health_summary")?
-            .health
-            .clone()
-            .ok_or_else(Error::no_health_summary)
-    }
-
     async fn metric_names(&self) -> Result<Vec<String>> {
         let state = self.begin_call("metric_names")?;
         let names: BTreeSet<String> = state
@@ -500,129 +497,13 @@ impl ClusterApi for FakeCluster {
         Ok(names.into_iter().collect())
     }
 
-    fn activity(&self, peer: String) -> Items<Activity> {
-        self.items("activity", |state| {
-            let mut own = Activity::silent(self.peer, "peer0".into(), String::new());
-            own.waiting.new = state.pins.len() as u64;
-            if peer.is_empty() || peer == own.peername {
-                vec![own]
-            } else {
-                Vec::new()
-            }
-        })
-    }
-
-    fn orphans(&self, _: bool) -> Items<Orphan> {
-        self.items("orphans", |state| state.orphans.clone())
-    }
-
-    fn remove_orphans(&self, cid: Option<Cid>, _: bool) -> Items<Orphan> {
-        let mut removed = Vec::new();
-        self.lock().orphans.retain(|orphan| {
-            let is_removed = orphan.from_cluster && (cid.is_none() || cid == orphan.cid);
-            removed.extend(is_removed.then(|| orphan.clone()));
-            !is_removed
-        });
-        self.items("remove_orphans", |_| removed)
-    }
-
-    fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
-        let other = peer.to_string();
-        let all = self.status_all(TrackerStatus::UNDEFINED, false);
-        all.try_filter(move |info| future::ready(!info.agree(PEER, &other)))
-            .boxed()
-    }
-
-    fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
-        self.items("audit", |state| {
-            let now = Time::now();
-            let row =
-                |pin: &Pin| AuditRow::compose(pin, &self.info(state, pin.cid, false), &[], now);
-            state
-                .pins
-                .values()
-                .map(row)
-                .filter(|row| include_healthy || !row.is_sound())
-                .collect()
-        })
-    }
-
-    async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
-        let id = self.resolve_peer(peer)?;
-        let to = to.map(|to| self.resolve_peer(to)).transpose()?;
-        let mut state = self.begin_call("drain")?;
-        let left = state
-            .pins
-            .values()
-            .filter(|pin| pin.allocations.iter().flatten().any(|at| *at == id))
-            .count();
-        let since = Time::from_unix(1_780_000_000, 0);
-        let peername = String::new();
-        let stuck = 0;
-        let everywhere = 0;
-        let reason = String::new();
-        let left = Some(left as u64);
-        let drain = Drain {
-            id,
-            peername,
-            to,
-            moved_by: self.peer,
-            since,
-            left,
-            stuck,
-            everywhere,
-            reason,
-        };
-        state.drains.push(drain.clone());
-        Ok(drain)
-    }
-
-    async fn undrain(&self, peer: &str) -> Result<()> {
-        let id = self.resolve_peer(peer)?;
-        self.begin_call("undrain")?
-            .drains
-            .retain(|drain| drain.id != id);
-        Ok(())
-    }
-
-    async fn drains(&self) -> Result<Vec<Drain>> {
-        Ok(self.begin_call("drains")?.drains.clone())
-    }
-
-    fn safe_to_stop(&self, _: String) -> Items<PinAtRisk> {
-        self.items("safe_to_stop", |state| state.pins_at_risk.clone())
-    }
-
-    async fn assume_synced(&self) -> Result<()> {
-        self.begin_call("assume_synced").map(drop)
-    }
-
-    async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        let to = self.resolve_peer(to)?;
-        let from = from.map(|from| self.resolve_peer(from)).transpose()?;
-        let mut state = self.begin_call("move_pin")?;
-        let pin = state.pins.get_mut(&cid).ok_or_else(Error::not_found)?;
-        let from = from.unwrap_or(self.peer);
-        pin.allocations = Some(vec![to]);
-        Ok(PinMove {
-            cid,
-            name: pin.options.name.clone(),
-            from,
-            to,
-            bytes: None,
-        })
-    }
-
-    fn rebalance(&self, _: bool, _: Option<u64>) -> Items<PinMove> {
-        self.items("rebalance", |state| state.moves.clone())
-    }
-
-    async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
-        self.begin_call("events").map(|_| self.events.feed(after))
-    }
-
     /// Turns each uploaded entry into a raw identity CID that contains the entry's first 32 bytes.
-    fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
+    fn add(&self, import: Import, upload: Box<dyn Upload>) -> Items<ImportEvent> {
+        // The fake builds no DAGs, so it follows only the option `only_hash`.
+        let mut params = import.params;
+        params.no_pin |= import.options.only_hash;
+        let wraps = params.wrap_with_directory;
+
         let failure = self.begin_call("add").err();
         let late = self.lock().late_failures.get("add").cloned();
         let fake = self.clone();
@@ -646,31 +527,137 @@ impl ClusterApi for FakeCluster {
                 }
             },
         )
+        .map_ok(move |output| ImportEvent::of_add(output, wraps))
         .boxed()
     }
 
-    /// The fake builds no DAGs, so it follows only the option `only_hash`.
-    fn import_keeping_options(
-        &self,
-        params: AddParams,
-        options: ImportOptions,
-        upload: Box<dyn Upload>,
-    ) -> Items<ImportEvent> {
-        self.import(params, options, upload)
+    fn files(&self) -> Result<Arc<dyn Files>> {
+        Ok(Arc::new(self.clone()))
     }
 
-    fn import(
-        &self,
-        mut params: AddParams,
-        options: ImportOptions,
-        upload: Box<dyn Upload>,
-    ) -> Items<ImportEvent> {
-        params.no_pin |= options.only_hash;
-        let wraps = params.wrap_with_directory;
-        self.add(params, upload)
-            .map(move |output| Ok(ImportEvent::of_add(output?, wraps)))
-            .boxed()
+    fn operations(&self) -> Result<Arc<dyn Operations>> {
+        Ok(Arc::new(self.clone()))
     }
+
+    fn access(&self) -> Result<Arc<dyn Access>> {
+        Err(Error::internal(
+            "scoped tokens are not offered by this peer",
+        ))
+    }
+
+    fn acting_for(&self, _: Party) -> Option<Arc<dyn ClusterApi>> {
+        None
+    }
+
+    /// The fake is a single peer, so no write waits for a second machine.
+    fn reporting_to(self: Arc<Self>, _: Notice) -> Arc<dyn ClusterApi> {
+        self
+    }
+
+    async fn about(&self) -> Result<About> {
+        Ok(About::default())
+    }
+
+    fn cluster_id(&self) -> Option<PeerId> {
+        None
+    }
+
+    fn is_untrusted(&self) -> bool {
+        false
+    }
+
+    fn privacy(&self) -> Privacy {
+        Privacy::Unknown
+    }
+
+    async fn merge_pin(&self, request: PinRequest) -> Result<Pin> {
+        let mut pin = request.pin;
+        let expire_at = pin.options.expire_at;
+        match self.allocation(pin.cid).await {
+            Ok(existing) => pin.options.inherit(&existing.options),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+
+        pin.options.expire_at = expire_at;
+        self.pin(pin).await
+    }
+
+    fn fetch_and_pin(&self, _: PinRequest, _: FetchLimits) -> Items<FetchProgress> {
+        items_not_offered("waiting for the content of a pin")
+    }
+
+    async fn release_pin(&self, cid: Cid, _: Requester) -> Result<()> {
+        self.unpin(cid).await.map(drop)
+    }
+
+    async fn release_pin_for(&self, cid: Cid, _: Cid, requester: Requester) -> Result<()> {
+        self.release_pin(cid, requester).await
+    }
+
+    async fn release_pin_after(&self, _: Cid, _: Cid, _: Requester) -> Result<()> {
+        Err(not_offered("waiting for the successor of a pin"))
+    }
+
+    async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
+        page_among(self.allocations(query.types), &query).await
+    }
+
+    async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
+        self.allocation(cid).await
+    }
+
+    async fn submitted_allocation(&self, cid: Cid) -> Result<Pin> {
+        self.allocation(cid).await
+    }
+
+    async fn pinset_outline(&self) -> Result<Option<PinsetOutline>> {
+        Ok(None)
+    }
+
+    async fn statuses(&self, cids: &[Cid], is_local: bool) -> Vec<Result<GlobalPinInfo>> {
+        future::join_all(cids.iter().map(|cid| self.status(*cid, is_local))).await
+    }
+
+    async fn replica_counts(&self, cids: &[Cid], _: Purpose) -> Result<Vec<ReplicaCount>> {
+        composed_replica_counts(self, cids).await
+    }
+
+    async fn listed_replica_count(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+        ReplicaCount::of_statuses(pin, info)
+    }
+
+    async fn confirmations(&self) -> Result<Option<Confirmations>> {
+        Ok(None)
+    }
+
+    fn admission(&self) -> Option<Arc<Admission>> {
+        None
+    }
+
+    async fn admit_pins(&self, cids: &[Cid]) -> usize {
+        cids.len().max(1)
+    }
+
+    async fn check_privacy(&self) -> Result<Option<PeerId>> {
+        Ok(None)
+    }
+
+    fn daemon_peers(&self) -> Vec<PeerId> {
+        Vec::new()
+    }
+
+    async fn query_daemon(&self, _: PeerId, _: &str) -> Result<DaemonResponse> {
+        Err(not_offered("querying the daemons of peers"))
+    }
+
+    fn on_read(&self) {}
+
+    async fn on_mfs_write(&self, _: MfsWrite) {}
+
+    async fn on_mfs_flush(&self) {}
+
+    async fn on_mfs_link(&self, _: Cid) {}
 }
 
 impl FakeCluster {
@@ -700,8 +687,7 @@ impl FakeCluster {
             size += piece.len() as u64;
             content.extend(piece.iter().take(32usize.saturating_sub(content.len())));
         }
-        let hash =
-            multihash::Multihash::wrap(0, &content).map_err(|e| Error::internal(e.to_string()))?;
+        let hash = multihash::Multihash::wrap(0, &content).map_err(Error::internal)?;
         let cid = Cid::new_v1(RAW, hash);
         if !params.no_pin {
             let mut state = self.lock();

@@ -1,13 +1,26 @@
 //! What an [`Error`](super::Error) means. Code that must tell errors apart matches on this, and not
 //! on the message.
 
-use http::StatusCode;
+use std::fmt;
+use std::str::FromStr;
+
+use http::{HeaderName, StatusCode};
+use serde::de::value::{self, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
 use super::error::{FOLLOWER, FORBIDDEN, OVER_QUOTA, PIN_NOT_FOUND, TOO_MANY_REQUESTS};
-use super::phrases::NO_LINK;
+use super::phrases::{NAMED_TOKEN, NO_LINK};
+use super::space::{NOT_ENOUGH_PEERS, SpaceRemedy, is_no_space};
 
-/// The meaning of an error, which determines its HTTP status.
+/// The preference (RFC 7240) that asks for [`FAILURE_HEADER`]. Other clients get the headers of the
+/// Go implementation.
+pub const PREFERS_ERROR_CODES: &str = "error-codes";
+
+/// The header with the [`Code`] of an error response. Go's JSON body has no field for it.
+pub const FAILURE_HEADER: HeaderName = HeaderName::from_static("x-cluster-failure");
+
+/// The meaning of an error, which determines its HTTP status. The names of the variants appear in
+/// [`FAILURE_HEADER`], in snake case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -22,6 +35,8 @@ pub enum Code {
     TooManyRequests,
     /// The caller is not authenticated.
     Unauthorized,
+    /// The caller's token is known, but is not valid any more.
+    TokenEnded,
     /// The caller is authenticated, but lacks a permission.
     Forbidden,
     /// What the request names does not exist, or the request does not apply to this cluster.
@@ -30,12 +45,18 @@ pub enum Code {
     PinNotFound,
     /// A DAG has nothing at the path.
     NoPath,
-    /// A denylist withholds the content.
+    /// A denylist withholds the content. Only the routes that serve content make that a 410.
     Denied,
     /// An upload names a hash function that does not exist. Go reports that as its own failure.
     UnknownHash,
     /// The peer is a follower, and must not write.
     Follower,
+    /// Fewer peers are available than the pin needs.
+    NotEnoughPeers,
+    /// Space for content is lacking.
+    NoSpace,
+    /// Like [`Self::NoSpace`], and the advice is [`SpaceRemedy::Grow`].
+    Full,
     /// The peer has failed to carry out the request.
     Internal,
 }
@@ -47,19 +68,27 @@ impl Code {
             Self::BadRequest | Self::NoParts => StatusCode::BAD_REQUEST,
             Self::OverQuota => StatusCode::CONFLICT,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
-            Self::Unauthorized => StatusCode::UNAUTHORIZED,
+            Self::Unauthorized | Self::TokenEnded => StatusCode::UNAUTHORIZED,
             Self::Forbidden => StatusCode::FORBIDDEN,
             Self::NotFound | Self::PinNotFound | Self::NoPath | Self::Denied => {
                 StatusCode::NOT_FOUND
             }
-            Self::UnknownHash | Self::Follower | Self::Internal => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
+            Self::UnknownHash
+            | Self::Follower
+            | Self::NotEnoughPeers
+            | Self::NoSpace
+            | Self::Full
+            | Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
-    /// Classifies an error that has arrived without a code: from a Go peer, from 0.4.0, or in a call
-    /// between peers. This is the only function that finds a code in a message.
+    /// Returns whether space for content is lacking, whatever the remedy.
+    pub const fn is_no_space(self) -> bool {
+        matches!(self, Self::NoSpace | Self::Full)
+    }
+
+    /// Classifies an error that has arrived without a code: from a Go peer, from 0.4.0, or in a
+    /// call between peers. This is the only function that finds a code in a message.
     pub fn of_text(status: StatusCode, message: &str) -> Self {
         match (status, message.trim()) {
             (_, PIN_NOT_FOUND) => Self::PinNotFound,
@@ -75,11 +104,30 @@ impl Code {
             (StatusCode::TOO_MANY_REQUESTS, _) => Self::TooManyRequests,
             (StatusCode::BAD_REQUEST, _) => Self::BadRequest,
             (StatusCode::FORBIDDEN, text) if text.starts_with(FORBIDDEN) => Self::Forbidden,
+            (StatusCode::UNAUTHORIZED, text) if text.contains(NAMED_TOKEN) => Self::TokenEnded,
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Self::Unauthorized,
             (StatusCode::NOT_FOUND, text) if text.contains(NO_LINK) => Self::NoPath,
             (StatusCode::NOT_FOUND, _) => Self::NotFound,
+            (_, text) if text.contains(SpaceRemedy::Grow.advice()) => Self::Full,
+            (_, text) if is_no_space(text) => Self::NoSpace,
+            (_, text) if text.starts_with(NOT_ENOUGH_PEERS) => Self::NotEnoughPeers,
             _ => Self::Internal,
         }
+    }
+}
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// Fails for a code that a later release has added.
+impl FromStr for Code {
+    type Err = value::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Self::deserialize(StrDeserializer::new(text))
     }
 }
 
@@ -102,6 +150,22 @@ mod tests {
         ] {
             assert_eq!(Code::of_text(error.status(), &error.message), error.code);
         }
+    }
+
+    #[test]
+    fn a_code_is_written_and_read_in_snake_case() {
+        assert_eq!(Code::NoSpace.to_string(), "no_space");
+        assert_eq!("pin_not_found".parse(), Ok(Code::PinNotFound));
+        assert!("of_a_later_release".parse::<Code>().is_err());
+    }
+
+    #[test]
+    fn a_lack_of_space_is_told_by_its_advice() {
+        let code = |message: &str| Error::internal(message).code;
+
+        assert_eq!(code("write /a: no space left on device"), Code::NoSpace);
+        assert_eq!(code(&crate::api::no_space_message(None)), Code::Full);
+        assert_eq!(code("database: no space left on device"), Code::Internal);
     }
 
     #[test]

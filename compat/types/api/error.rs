@@ -26,8 +26,8 @@ pub(super) const TOO_MANY_REQUESTS: &str = "too many requests: ";
 /// Prefix of the message of [`Error::over_quota`].
 pub(super) const OVER_QUOTA: &str = "over quota: ";
 
-/// The error of a `ClusterApi` call. Messages that clients can see match those
-/// of the Go implementation.
+/// The error of a `ClusterApi` call. Messages that clients can see match those of the Go
+/// implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -95,8 +95,8 @@ impl Error {
         )
     }
 
-    /// Creates an internal error. Calls between peers fail with only a text, so Go's words in it
-    /// get their code: [`PIN_NOT_FOUND`] is reported with 404, as in Go.
+    /// Creates an internal error. Other peers and IPFS daemons fail with only a text, so the code
+    /// is that of [`Code::of_text`]: [`PIN_NOT_FOUND`] is reported with 404, as in Go.
     pub fn internal(message: impl Display) -> Self {
         let message = message.to_string();
         let code = Code::of_text(StatusCode::INTERNAL_SERVER_ERROR, &message);
@@ -123,7 +123,10 @@ impl Error {
 
     /// Returns whether the caller lacks credentials or a permission.
     pub const fn is_unauthorized(&self) -> bool {
-        matches!(self.code, Code::Unauthorized | Code::Forbidden)
+        matches!(
+            self.code,
+            Code::Unauthorized | Code::TokenEnded | Code::Forbidden
+        )
     }
 
     /// Returns the words of an IPFS daemon, without those that Go's format puts around them.
@@ -134,7 +137,8 @@ impl Error {
     }
 
     /// Changes the error message from "not applied" ([`NOT_APPLIED`]) to "may have been applied in
-    /// part" ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded.
+    /// part" ([`PARTLY_APPLIED`]). Used if earlier writes of the same request succeeded. It edits
+    /// the text, because that is all that a Raft leader sends of a forwarded write's error.
     #[must_use]
     #[doc(hidden)]
     pub fn after_other_writes(self) -> Self {
@@ -174,7 +178,8 @@ pub fn with_reason(text: &str, reason: &str) -> String {
 }
 
 /// Splits an error message built by [`with_reason`] into the Go implementation's message and the
-/// appended cause. The cause is empty unless the message is [`NO_DESTINATION`].
+/// appended cause. The cause is empty unless the message is [`NO_DESTINATION`]. Clients get such a
+/// message in a trailer, without a code.
 pub fn split_reason(message: &str) -> (&str, &str) {
     let reason = message
         .strip_prefix(NO_DESTINATION)

@@ -13,7 +13,7 @@ mod upload;
 
 use futures::stream::BoxStream;
 
-pub use self::code::Code;
+pub use self::code::{Code, FAILURE_HEADER, PREFERS_ERROR_CODES};
 pub use self::error::{
     CONTENT_DENIED, Error, NO_DESTINATION, NO_LEADER, NOT_APPLIED, PARTLY_APPLIED, PIN_NOT_FOUND,
     PREFERS_REASONS, split_reason, with_reason,

@@ -1,13 +1,11 @@
 //! Words of error messages that one crate writes and another must recognise.
 //!
-//! These messages cross the REST API, on which an error is only a status and a text. The writer
-//! and the reader share the constant. Released peers send these words too, so they cannot change.
+//! Each of them arrives without a [`Code`](super::Code): in a row of a list, a trailer or a
+//! warning, or from 0.4.0. The writer and the reader share the constant. Released peers send these
+//! words too, so they cannot change.
 
-/// The error of an upload without a file.
-pub const NO_FILE_PARTS: &str = "nothing to add: the multipart body has no file parts";
-
-/// The error of an upload with an unknown hash function.
-pub const UNKNOWN_HASH: &str = "hash function name not known";
+/// Part of 0.4.0's error for a token that the peer knows, before the token's name.
+pub(super) const NAMED_TOKEN: &str = "token \"";
 
 /// Part of the error for a path that does not exist in a DAG.
 pub const NO_LINK: &str = "no link named";
@@ -30,7 +28,8 @@ pub const HAS_NOT_LISTED: &str = " has not listed all of its pins: ";
 /// The error in the activity of a Go peer. No other response tells the implementations apart.
 pub const UNSUPPORTED_BY_GO_PEER: &str = "it is a Go peer, which does not report its activity";
 
-/// The warning on the last result of an upload or a pin that has waited for a second machine in vain.
+/// The warning on the last result of an upload or a pin that has waited for a second machine in
+/// vain.
 pub const ON_ONE_MACHINE: &str = "only one machine has this write so far";
 
 /// The metadata key of an MFS root that lacks unavailable entries. Its value names them.

@@ -4,8 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{LocalBlocks, Result};
-use crate::model::FileMetadata;
-use crate::model::{AddParams, ImportOptions};
+use crate::model::{AddParams, FileMetadata, ImportOptions};
 
 /// The type of an entry in an uploaded file tree.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,6 +16,17 @@ pub struct ImportDefaults {
     pub(super) layout: Layout,
 }
 
+/// Why the `Import` section is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DefaultsError {
+    /// The section has this value.
+    #[error("Import is {0}, not an object")]
+    NoObject(Value),
+    /// This key has this value.
+    #[error("Import.{0} has the invalid value {1}")]
+    Invalid(&'static str, Value),
+}
+
 impl Default for ImportDefaults {
     fn default() -> Self {
         let AddParams {
@@ -39,10 +50,10 @@ impl Default for ImportDefaults {
 
 impl ImportDefaults {
     /// Parses the value of the `Import` section. A key that is absent or null has its default, and
-    /// so does the section. The error names the invalid key.
-    pub fn parse(section: &Value) -> Result<Self, String> {
+    /// so does the section.
+    pub fn parse(section: &Value) -> Result<Self, DefaultsError> {
         if !section.is_object() && !section.is_null() {
-            return Err(format!("Import is {section}, not an object"));
+            return Err(DefaultsError::NoObject(section.clone()));
         }
 
         let max_links = read(section, "UnixFSDirectoryMaxLinks", |value| {
@@ -79,7 +90,7 @@ impl ImportDefaults {
         directories.hamt_threshold = threshold.unwrap_or(directories.hamt_threshold);
         directories.size_estimation = estimation.unwrap_or(directories.size_estimation);
 
-        let text = |key: &str| read(section, key, |value| value.as_str().map(str::to_owned));
+        let text = |key| read(section, key, |value| value.as_str().map(str::to_owned));
         Ok(Self {
             cid_version: read(section, "CidVersion", |value| {
                 value.as_i64().filter(|n| (0..=1).contains(n))
@@ -143,9 +154,9 @@ impl ImportDefaults {
 /// Converts the value of a key, or returns `None` if the key has its default.
 fn read<T>(
     section: &Value,
-    key: &str,
+    key: &'static str,
     convert: impl Fn(&Value) -> Option<T>,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, DefaultsError> {
     let value = &section[key];
     if value.is_null() || *value == "default" {
         return Ok(None);
@@ -153,7 +164,7 @@ fn read<T>(
 
     convert(value)
         .map(Some)
-        .ok_or_else(|| format!("Import.{key} has the invalid value {value}"))
+        .ok_or_else(|| DefaultsError::Invalid(key, value.clone()))
 }
 
 /// Parses a size such as `256KiB`, `1.5 MB` or `1,024`. Go: `go-humanize`.

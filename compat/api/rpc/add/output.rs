@@ -6,8 +6,7 @@ use cluster_types::rpc::encoder::Encoder;
 use cluster_types::{Cid, ImportEvent, Imported};
 use serde::Serialize;
 
-use crate as api;
-use crate::Class;
+use crate::{self as api, Code};
 
 /// One line of the output of Kubo's `add`, with the fields in Kubo's order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -100,9 +99,9 @@ impl Output {
 
     /// Returns the failure that Kubo reports for an error of the importer.
     pub fn failure(&self, error: &api::Error) -> Failure {
-        match error.class() {
-            Class::NoParts => Failure::new("expected a file argument"),
-            Class::UnknownHash => {
+        match error.code {
+            Code::NoParts => Failure::new("expected a file argument"),
+            Code::UnknownHash => {
                 Failure::new(format!("unrecognized hash function: {}", quote(&self.hash)))
             }
             _ => Failure::new(&error.message),

@@ -4,8 +4,9 @@ use serde_json::json;
 
 use super::*;
 
-fn resolve(query: &str, defaults: &ImportDefaults) -> Result<(AddParams, ImportOptions), String> {
-    Given(call::options(&ADD, &Query::parse(query))?).resolve(defaults, AddParams::default())
+fn resolve(query: &str, defaults: &ImportDefaults) -> Result<(AddParams, ImportOptions)> {
+    Given(call::options(&ADD, &Query::parse(query)).unwrap())
+        .resolve(defaults, AddParams::default())
 }
 
 #[test]
@@ -45,7 +46,7 @@ fn invalid_options_are_refused_by_name() {
         ("cid-version=2", "unknown CID version: 2"),
     ] {
         let error = resolve(query, &ImportDefaults::default()).unwrap_err();
-        assert!(error.starts_with(expected), "{query}: {error}");
+        assert!(error.message.starts_with(expected), "{query}: {error}");
     }
 }
 
@@ -81,7 +82,10 @@ fn options_override_the_import_section() {
         Ok(ImportDefaults::default())
     );
     let error = ImportDefaults::parse(&json!({"CidVersion": 2})).unwrap_err();
-    assert_eq!(error, "Import.CidVersion has the invalid value 2");
+    assert_eq!(
+        error.to_string(),
+        "Import.CidVersion has the invalid value 2"
+    );
 }
 
 #[test]
@@ -92,6 +96,7 @@ fn rest_api_tells_a_file_mode_from_a_pin_mode() {
     assert!(
         parse("to-files=/a")
             .unwrap_err()
+            .message
             .starts_with("to-files is not supported")
     );
     assert_eq!(

@@ -31,30 +31,30 @@ impl FakeCluster {
         self.lock().members.push(member);
     }
 
-    /// Sets the result of [`ClusterApi::why`](crate::ClusterApi::why) for the CID of `why`.
+    /// Sets the result of [`Operations::why`](crate::Operations::why) for the CID of `why`.
     pub fn insert_why(&self, why: Why) {
         self.lock().why_overrides.insert(why.cid, why);
     }
 
-    /// Sets the result of [`ClusterApi::summary`](crate::ClusterApi::summary). Until a summary
+    /// Sets the result of [`Operations::summary`](crate::Operations::summary). Until a summary
     /// is set, that call fails as it does on a peer that does not support it.
     pub fn set_summary(&self, summary: Summary) {
         self.lock().summary = Some(summary);
     }
 
-    /// Sets the result of [`ClusterApi::health_summary`](crate::ClusterApi::health_summary).
+    /// Sets the result of [`Operations::diagnose`](crate::Operations::diagnose).
     /// Until it is set, that call fails as it does on a Go peer.
     pub fn set_health_summary(&self, health: HealthSummary) {
         self.lock().health = Some(health);
     }
 
-    /// Sets the pin moves that [`ClusterApi::rebalance`](crate::ClusterApi::rebalance)
+    /// Sets the pin moves that [`Operations::rebalance`](crate::Operations::rebalance)
     /// returns.
     pub fn set_moves(&self, moves: Vec<PinMove>) {
         self.lock().moves = moves;
     }
 
-    /// Sets the rows that [`ClusterApi::safe_to_stop`](crate::ClusterApi::safe_to_stop)
+    /// Sets the rows that [`Operations::safe_to_stop`](crate::Operations::safe_to_stop)
     /// returns.
     pub fn set_pins_at_risk(&self, pins: Vec<PinAtRisk>) {
         self.lock().pins_at_risk = pins;
@@ -97,10 +97,8 @@ impl FakeCluster {
 
     /// Makes all write operations fail, as on a peer in follower mode.
     pub fn set_follower(&self) {
-        let refusal =
-            "this peer is configured to be in follower mode. Write operations are disabled";
         for method in ["add", "peer_add", "pin", "pin_path", "unpin", "unpin_path"] {
-            self.fail(method, Error::internal(refusal));
+            self.fail(method, Error::follower());
         }
     }
 
