@@ -11,6 +11,7 @@
 )]
 
 #[path = "../../src/node/content/denylist/format.rs"]
+#[allow(dead_code, reason = "only the node has limits for all lists together")]
 mod denylist;
 #[path = "../../src/ctl/import/scan.rs"]
 mod scan;

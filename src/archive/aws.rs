@@ -87,6 +87,45 @@ const STATIC_KEYS: [(&str, Key); 3] = [
 /// The variables with the server's URL, in order of precedence.
 const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
+/// Why the settings cannot be used. No variant holds a value that may be secret.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the AWS region {0:?} is invalid")]
+    Region(String),
+    #[error("the S3 endpoint must be a URL without credentials, such as https://s3.example.org")]
+    Endpoint,
+    #[error("cannot read the CA bundle {0}: {1}")]
+    CaBundle(String, Box<dyn std::error::Error + Send + Sync>),
+    #[error("{0} has no effect unless AWS_SERVER_SIDE_ENCRYPTION is set, for example to aws:kms")]
+    NoEncryption(String),
+    #[error("cannot use {0}: {1}")]
+    Variable(String, object_store::Error),
+    #[error(
+        "no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_PROFILE to a profile with keys, or AWS_EC2_METADATA_DISABLED=false for the role of \
+         an EC2 instance"
+    )]
+    NoCredentials,
+    #[error("AWS credentials need both an access key ID and a secret access key")]
+    IncompleteCredentials,
+    #[error("the AWS credentials contain a line break or another invalid character")]
+    InvalidCredentials,
+    #[error("cannot read {0}: {1}")]
+    Unreadable(PathBuf, std::io::Error),
+    #[error("the AWS profile {0:?} is neither in the credentials file nor in the config file")]
+    NoProfile(String),
+    #[error(
+        "the AWS profile {0:?} uses {1}, which is not supported; set the variables that \
+         \"aws configure export-credentials --format env\" prints"
+    )]
+    UnsupportedKey(String, &'static str),
+    #[error(
+        "the AWS profile has its S3 endpoint in {0}, which is not supported; set \
+         AWS_ENDPOINT_URL to the server of the archive"
+    )]
+    ServicesSection(String),
+}
+
 /// Looks up an environment variable.
 pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -95,7 +134,7 @@ pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(crate) fn configure(
     bucket: &str,
     env: Env<'_>,
-) -> Result<(AmazonS3Builder, Vec<String>), String> {
+) -> Result<(AmazonS3Builder, Vec<String>), Error> {
     let env = |name: &str| env(name).filter(|value| !value.is_empty());
     let profile = read_profile(&env)?;
     let setting = |variables: &[&str], key: &str| {
@@ -124,7 +163,7 @@ pub(crate) fn configure(
 
     if let Some(region) = setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region") {
         if !is_plain(&region, "-_.") {
-            return Err(format!("the AWS region {region:?} is invalid"));
+            return Err(Error::Region(region));
         }
         builder = builder.with_region(region);
     }
@@ -135,10 +174,7 @@ pub(crate) fn configure(
             .parse::<http::Uri>()
             .is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https")));
         if !is_url || url.contains('@') {
-            return Err(
-                "the S3 endpoint must be a URL without credentials, such as https://s3.example.org"
-                    .into(),
-            );
+            return Err(Error::Endpoint);
         }
 
         options = options.with_allow_http(url.starts_with("http://"));
@@ -161,11 +197,10 @@ pub(crate) fn configure(
     Ok((builder, secrets))
 }
 
-fn read_ca_bundle(path: &str) -> Result<Vec<Certificate>, String> {
-    let unreadable =
-        |cause: &dyn std::fmt::Display| format!("cannot read the CA bundle {path}: {cause}");
-    let pem = std::fs::read(path).map_err(|cause| unreadable(&cause))?;
-    Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(&cause))
+fn read_ca_bundle(path: &str) -> Result<Vec<Certificate>, Error> {
+    let unreadable = |cause| Error::CaBundle(path.to_owned(), cause);
+    let pem = std::fs::read(path).map_err(|cause| unreadable(cause.into()))?;
+    Certificate::from_pem_bundle(&pem).map_err(|cause| unreadable(cause.into()))
 }
 
 /// Returns whether the client takes the value of a variable for `true`.
@@ -174,20 +209,17 @@ pub(crate) fn is_on(value: &str) -> bool {
 }
 
 /// Adds those of the [`PASSED_ON`] variables that are set.
-fn with_passed_on(mut builder: AmazonS3Builder, env: Env<'_>) -> Result<AmazonS3Builder, String> {
+fn with_passed_on(mut builder: AmazonS3Builder, env: Env<'_>) -> Result<AmazonS3Builder, Error> {
     for name in PASSED_ON.map(|name| format!("AWS_{name}")) {
         let Some(value) = env(&name) else { continue };
         if name.starts_with("AWS_SSE_") && env("AWS_SERVER_SIDE_ENCRYPTION").is_none() {
-            return Err(format!(
-                "{name} has no effect unless AWS_SERVER_SIDE_ENCRYPTION is set, for example to \
-                 aws:kms"
-            ));
+            return Err(Error::NoEncryption(name));
         }
 
         let key = name
             .to_ascii_lowercase()
             .parse()
-            .map_err(|cause| format!("cannot use {name}: {cause}"))?;
+            .map_err(|cause| Error::Variable(name, cause))?;
         builder = builder.with_config(key, value);
     }
     Ok(builder)
@@ -200,7 +232,7 @@ fn with_credentials(
     env: Env<'_>,
     profile: &HashMap<String, String>,
     secrets: &mut Vec<String>,
-) -> Result<AmazonS3Builder, String> {
+) -> Result<AmazonS3Builder, Error> {
     let of_variables = STATIC_KEYS.map(|(name, _)| env(&name.to_ascii_uppercase()));
     let of_profile = STATIC_KEYS.map(|(name, _)| profile.get(name).cloned());
     let static_values = [of_variables, of_profile]
@@ -234,24 +266,19 @@ fn with_credentials(
     if env("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("false")) {
         return Ok(builder);
     }
-    Err(
-        "no AWS credentials were found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-        AWS_PROFILE to a profile with keys, or AWS_EC2_METADATA_DISABLED=false for the role of \
-        an EC2 instance"
-            .into(),
-    )
+    Err(Error::NoCredentials)
 }
 
 /// Checks the values of the [`STATIC_KEYS`].
-fn check_static_credentials(values: &[Option<String>; 3]) -> Result<(), String> {
+fn check_static_credentials(values: &[Option<String>; 3]) -> Result<(), Error> {
     let [id, key, _] = values;
     if id.is_none() || key.is_none() {
-        return Err("AWS credentials need both an access key ID and a secret access key".into());
+        return Err(Error::IncompleteCredentials);
     }
 
     let mut characters = values.iter().flatten().flat_map(|value| value.chars());
     if characters.any(|c| !c.is_ascii() || c.is_ascii_control()) {
-        return Err("the AWS credentials contain a line break or another invalid character".into());
+        return Err(Error::InvalidCredentials);
     }
     Ok(())
 }
@@ -285,7 +312,7 @@ pub(crate) fn is_plain(name: &str, allowed: &str) -> bool {
 
 /// Returns the settings of the chosen profile. The credentials file takes precedence over the
 /// config file.
-fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
+fn read_profile(env: Env<'_>) -> Result<HashMap<String, Error>, String> {
     let chosen = env("AWS_PROFILE").or_else(|| env("AWS_DEFAULT_PROFILE"));
     let name = chosen.as_deref().unwrap_or("default");
     let mut settings = HashMap::new();
@@ -311,14 +338,12 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
             // A service may be kept out of its home directory, and need nothing there.
             Err(_) if env(variable).is_none() && env("AWS_ACCESS_KEY_ID").is_some() => {}
-            Err(cause) => return Err(format!("cannot read {}: {cause}", path.display())),
+            Err(cause) => return Err(Error::Unreadable(path, cause)),
         }
     }
 
     if chosen.is_some() && !is_found {
-        return Err(format!(
-            "the AWS profile {name:?} is neither in the credentials file nor in the config file"
-        ));
+        return Err(Error::NoProfile(name.to_owned()));
     }
 
     let unsupported = [
@@ -333,17 +358,14 @@ fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, String> {
     if let Some(key) = used
         && env("AWS_ACCESS_KEY_ID").is_none()
     {
-        return Err(format!(
-            "the AWS profile {name:?} uses {key}, which is not supported; set the variables that \
-             \"aws configure export-credentials --format env\" prints"
-        ));
+        return Err(Error::UnsupportedKey(name.to_owned(), key));
     }
 
     Ok(settings)
 }
 
 /// Fails if a `services` section chooses the S3 server, because the archive would go to another one.
-fn check_services(text: &str, name: &str, env: Env<'_>) -> Result<(), String> {
+fn check_services(text: &str, name: &str, env: Env<'_>) -> Result<(), Error> {
     let heading = format!("[services {name}]");
     let has_s3 = text
         .lines()
@@ -354,10 +376,7 @@ fn check_services(text: &str, name: &str, env: Env<'_>) -> Result<(), String> {
         .any(|line| line.trim_end_matches([' ', '=']) == "s3");
 
     if has_s3 && ENDPOINT_VARIABLES.iter().all(|name| env(name).is_none()) {
-        return Err(format!(
-            "the AWS profile has its S3 endpoint in {heading}, which is not supported; set \
-             AWS_ENDPOINT_URL to the server of the archive"
-        ));
+        return Err(Error::ServicesSection(heading));
     }
     Ok(())
 }
@@ -392,7 +411,7 @@ mod tests {
 
     /// Returns the access key ID, the region and the endpoint. No client is built, so nothing is
     /// contacted.
-    fn settings(variables: &[(&str, &str)]) -> Result<[String; 3], String> {
+    fn settings(variables: &[(&str, &str)]) -> Result<[String; 3], Error> {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join(".aws");
         std::fs::create_dir(&dir).unwrap();
@@ -481,7 +500,7 @@ mod tests {
                 "without credentials",
             ),
         ] {
-            let message = settings(&[variable]).unwrap_err();
+            let message = settings(&[variable]).unwrap_err().to_string();
             assert!(
                 message.contains(expected) && !message.contains("hunter2"),
                 "{message}"

@@ -53,7 +53,7 @@ pub(crate) async fn peer_now(source: &impl Source) -> Result<Timestamp> {
     header
         .as_ref()
         .and_then(peer_time)
-        .ok_or_else(|| Error::Cluster("the peer's backup states no time".into()))
+        .ok_or_else(|| Error::bad_response("the peer's backup states no time"))
 }
 
 /// Warns if the two clocks disagree about one moment.

@@ -340,7 +340,9 @@ impl<S: Source> PinCopier<'_, S> {
             if find_gap(fetcher.catalog, &pin).await?.is_some()
                 && let Err(cause) = fetcher.fetch(&pin, has_arrived).await?
             {
-                self.failures.borrow_mut().insert(&pin.cid, &cause)?;
+                self.failures
+                    .borrow_mut()
+                    .insert(&pin.cid, &cause.to_string())?;
             }
             if has_arrived {
                 fetcher.progress.advance(1, 0);
@@ -489,7 +491,7 @@ async fn read_pinset(source: &impl Source) -> Result<Manifest> {
     while let Some(line) = lines.try_next().await? {
         text.append(&[line.as_bytes(), b"\n"].concat())?;
     }
-    Manifest::verify(text)?.map_err(Error::Cluster)
+    Manifest::verify(text)?.map_err(Error::bad_response)
 }
 
 /// Keeps a cluster that has lost its pinset from adding a run that looks like the latest.

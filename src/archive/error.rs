@@ -1,5 +1,7 @@
 //! The errors that end a command.
 
+use cluster_client as client;
+
 /// The result of an operation on an archive.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -34,9 +36,9 @@ pub enum Error {
     /// The bucket has not served a request for as long as it was retried.
     #[error("{0}")]
     Outage(String),
-    /// A request to the cluster failed.
-    #[error("{0}")]
-    Cluster(String),
+    /// A request to the cluster failed, or its response cannot be used.
+    #[error("{}", .0.message)]
+    Cluster(client::Error),
     /// The arguments or the state of the archive do not allow the command.
     #[error("{0}")]
     Invalid(String),
@@ -56,6 +58,19 @@ const FULL: [&str; 6] = [
 ];
 
 impl Error {
+    /// Returns the error of the request to the cluster, if that is what has failed.
+    pub const fn failed_call(&self) -> Option<&client::Error> {
+        match self {
+            Self::Cluster(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Creates the error for a response of the cluster that cannot be used.
+    pub(crate) fn bad_response(fault: impl std::fmt::Display) -> Self {
+        Self::Cluster(client::Error::unanswered(fault))
+    }
+
     /// Returns whether the storage at `location` has refused a write for lack of space.
     pub(crate) fn is_full_storage(&self, location: &str) -> bool {
         let (Self::Storage(cause) | Self::Outage(cause)) = self else {
@@ -63,13 +78,18 @@ impl Error {
         };
 
         // Messages quote the path or the bucket, whose name says nothing about its space.
-        let location = folded(location);
-        let mut cause = folded(cause).replacen(&format!("in{location}:"), "", 1);
-        for name in location.split('/').filter(|name| says_full(name)) {
+        let mut cause = folded(cause).replacen(&folded(&place(location)), "", 1);
+        for name in folded(location).split('/').filter(|name| says_full(name)) {
             cause = cause.replace(&format!("/{name}"), "");
         }
         says_full(&cause)
     }
+}
+
+/// Returns the words with which the message of a failed request names the storage.
+/// [`Error::is_full_storage`] leaves them out.
+pub(crate) fn place(location: &str) -> String {
+    format!("in {location}:")
 }
 
 fn folded(text: &str) -> String {
@@ -87,7 +107,8 @@ mod tests {
     #[test]
     fn the_name_of_a_directory_does_not_make_it_full() {
         let location = "/mnt/storagefull/archive";
-        let error = |cause| Error::Storage(format!("cannot write runs/a in {location}: {cause}"));
+        let error =
+            |cause| Error::Storage(format!("cannot write runs/a {} {cause}", place(location)));
 
         assert!(!error("Permission denied").is_full_storage(location));
         assert!(error("No space left on device").is_full_storage(location));

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use cluster_client as client;
 use cluster_types::{Cid, ContentFormat, Pin};
+use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use futures::{StreamExt as _, TryFutureExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,7 +40,16 @@ const SEARCH_DURATION: Duration = Duration::from_secs(10);
 const PEER_PAUSES: [u64; 6] = [1, 2, 4, 8, 15, 30];
 
 /// The outcome for one pin. The inner error is the reason why it cannot be read.
-type Fetched<T = ()> = Result<Result<T, String>>;
+type Fetched<T = ()> = Result<Result<T, Unreadable>>;
+
+/// Why a pin cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unreadable {
+    #[error(transparent)]
+    InlinedRoot(block::Error),
+    #[error("block {0} cannot be read: {message}", message = .1.message)]
+    Block(Cid, client::Error),
+}
 
 /// Copies content from the cluster into the archive.
 pub(crate) struct Fetcher<'a, S> {
@@ -90,7 +99,7 @@ impl<S: Source> Fetcher<'_, S> {
         if self.catalog.readable(&root)?.is_none() {
             let fetched = match ipld::inline_block(&root).map(|data| Block::new(&root, &data)) {
                 Some(Ok(block)) => Ok(self.writer.add(block).await?),
-                Some(Err(cause)) => Err(cause),
+                Some(Err(cause)) => Err(Unreadable::InlinedRoot(cause)),
                 None => self.fetch_batch(via, vec![root]).await?.map(drop),
             };
             if fetched.is_err() {
@@ -169,12 +178,7 @@ impl<S: Source> Fetcher<'_, S> {
                 match pauses.next() {
                     Some(pause) if !is_final => sleep(pause).await,
                     None if wait_for_peer(self.source).await? => {}
-                    _ => {
-                        return Ok(Err(format!(
-                            "block {cid} cannot be read: {}",
-                            cause.message
-                        )));
-                    }
+                    _ => return Ok(Err(Unreadable::Block(*cid, cause))),
                 }
             }
         }
@@ -182,6 +186,7 @@ impl<S: Source> Fetcher<'_, S> {
     }
 
     /// Archives the given blocks with one request. If none are given, it asks for the whole DAG.
+    /// A failure of the peer is the inner error, because it may concern only this pin.
     async fn request(&self, root: Cid, cids: &[Cid]) -> Result<client::Result<()>> {
         let _permit = self.requests.acquire().await;
         let format = if cids.is_empty() {
@@ -193,7 +198,7 @@ impl<S: Source> Fetcher<'_, S> {
         let opened = async {
             block::open_car(self.source.read(root, format).await?)
                 .await
-                .map_err(failure)
+                .map_err(client::Error::unanswered)
         };
         let mut sections = match in_time(opened).await {
             Ok(sections) => sections,
@@ -204,22 +209,30 @@ impl<S: Source> Fetcher<'_, S> {
         loop {
             let next = async {
                 let wanted = wanted.next();
-                let Some(section) = block::next_section(&mut sections).await? else {
+                let Some(section) = block::next_section(&mut sections)
+                    .await
+                    .map_err(client::Error::unanswered)?
+                else {
                     return match wanted {
-                        Some(_) => Err("the response has ended early".to_owned()),
+                        Some(_) => Err(client::Error::unanswered("the response has ended early")),
                         None => Ok(None),
                     };
                 };
 
-                let block = Block::verify_in_background(section).await?;
+                let block = Block::verify_in_background(section)
+                    .await
+                    .map_err(client::Error::unanswered)?;
                 if wanted.is_none_or(|cid| block.is(cid)) {
                     Ok(Some(block))
                 } else {
-                    Err(format!("the peer sent block {} instead", block.cid))
+                    Err(client::Error::unanswered(format!(
+                        "the peer sent block {} instead",
+                        block.cid
+                    )))
                 }
             };
 
-            match in_time(next.map_err(failure)).await {
+            match in_time(next).await {
                 Ok(Some(block)) => {
                     self.progress.advance(0, block.section.len() as u64);
                     self.writer.add(block).await?;
@@ -230,14 +243,10 @@ impl<S: Source> Fetcher<'_, S> {
     }
 }
 
-const fn failure(message: String) -> client::Error {
-    client::Error { code: 0, message }
-}
-
 pub(crate) async fn in_time<T>(work: impl Future<Output = client::Result<T>>) -> client::Result<T> {
     timeout(BLOCK_TIMEOUT, work).await.unwrap_or_else(|_| {
         let seconds = BLOCK_TIMEOUT.as_secs();
-        Err(failure(format!(
+        Err(client::Error::unanswered(format!(
             "the peer sent nothing for {seconds} seconds"
         )))
     })

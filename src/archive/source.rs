@@ -28,11 +28,11 @@ pub(crate) trait Source {
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()>;
 }
 
-pub(crate) fn cluster_error(error: client::Error) -> Error {
-    Error::Cluster(match error.code {
-        404 | 405 => UNSUPPORTED.to_owned(),
-        _ => error.message,
-    })
+pub(crate) fn cluster_error(mut error: client::Error) -> Error {
+    if matches!(error.code, 404 | 405) {
+        error.message = UNSUPPORTED.to_owned();
+    }
+    Error::Cluster(error)
 }
 
 impl Source for RestClient {

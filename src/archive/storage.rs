@@ -136,7 +136,8 @@ impl Archive {
             return Self::open_dir(location, creates);
         };
 
-        let (builder, secrets) = aws::configure(bucket, env).map_err(Error::Invalid)?;
+        let (builder, secrets) =
+            aws::configure(bucket, env).map_err(|cause| Error::Invalid(cause.to_string()))?;
         let bucket = signer::build_client(builder, http)
             .map_err(|cause| Error::Storage(redact(&cause.to_string(), &secrets)))?;
 
@@ -196,8 +197,8 @@ impl Archive {
 
     fn describe(&self, doing: &str, file: &str, cause: &dyn std::fmt::Display) -> String {
         format!(
-            "cannot {doing} {file} in {}: {}",
-            self.location,
+            "cannot {doing} {file} {} {}",
+            crate::error::place(&self.location),
             redact(&cause.to_string(), &self.secrets)
         )
     }

@@ -624,8 +624,7 @@ impl Blocks {
             }
             // The file or its whole disk is missing. Its entries stay, because it may come back.
             Some(cause) if cause.kind() == io::ErrorKind::NotFound => {
-                recovery::update_packs(self, &mut writer)
-                    .map_err(|cause| Error::message(cause.to_string()))?;
+                recovery::update_packs(self, &mut writer).map_err(Error::message)?;
                 let is_missing = self.index.pack(location.pack).is_none()
                     || !self.pack_path(location.pack).exists();
                 return Ok(is_missing);
@@ -687,6 +686,6 @@ fn leaf_flags(codec: u64, data: &[u8]) -> u8 {
         .unwrap_or(0);
     let cid = Cid::new_v1(LEAF_CODECS[position], Multihash::default());
 
-    let is_leaf = ipld::each_link(&cid, data, &mut |_| Err(String::new())).is_ok();
+    let is_leaf = !ipld::has_links(&cid, data);
     if is_leaf { position as u8 + 1 } else { 0 }
 }

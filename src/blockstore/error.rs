@@ -42,7 +42,7 @@ impl Error {
     /// Kubo `core/corerepo/gc.go`.
     pub const FULL: &str = "maximum storage limit exceeded. Try to unpin some files";
 
-    pub(crate) fn message(text: impl Into<String>) -> Self {
-        Self::Message(text.into())
+    pub(crate) fn message(text: impl std::fmt::Display) -> Self {
+        Self::Message(text.to_string())
     }
 }

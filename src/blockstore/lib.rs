@@ -510,7 +510,7 @@ impl Inner {
             .iter()
             .map(|other| args.config_dir.join(&other.path));
         for other in other_dirs.clone() {
-            disk::claim(&other, &args.owner).map_err(Error::Start)?;
+            disk::claim(&other, &args.owner)?;
         }
 
         // A directory that cannot be created is reported as offline. If it is damaged, it may hide
@@ -603,7 +603,7 @@ fn prepare(
                 dir.display()
             ))
         })?;
-        disk::claim(&dir, &args.owner).map_err(Error::Start)?;
+        disk::claim(&dir, &args.owner)?;
         catalog.set(vec![(key, Some(Vec::new()))])?;
     }
     Ok((dir, directory.max_bytes))

@@ -100,7 +100,8 @@ impl Tree<'_> {
 
     async fn link(&mut self, cid: Cid, name: &str, to: &FolderPath) -> Result<()> {
         let item = self.editor.item(cid).await.map_err(|cause| match cause {
-            ipld::read::Error::Message(cause) => {
+            // Other errors, such as a missing block, say nothing about what the content is.
+            ipld::read::Error::Message(_) | ipld::read::Error::Decode(_) => {
                 Error::refusal(format!("{cid} is neither a file nor a directory: {cause}"))
             }
             cause => cause.into(),

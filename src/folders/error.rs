@@ -1,6 +1,8 @@
 //! Why work on a folder has failed.
 
-use cluster_types::api::{self};
+use std::fmt::Display;
+
+use cluster_types::api;
 use ipld::read;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -14,11 +16,11 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn refusal(message: impl Into<String>) -> Self {
-        Self::Api(api::Error::bad_request(message.into()))
+    pub(crate) fn refusal(message: impl Display) -> Self {
+        Self::Api(api::Error::bad_request(message))
     }
 
-    pub(crate) fn absent(message: impl Into<String>) -> Self {
+    pub(crate) fn absent(message: impl Display) -> Self {
         Self::Api(api::Error::absent(message))
     }
 }
@@ -43,12 +45,12 @@ impl From<Error> for api::Error {
                 "no online peer has the block {cid} of the folder; `health summary` shows the \
                  state of the peers"
             )),
-            Error::Content(cause) => Self::internal(cause.to_string()),
+            Error::Content(cause) => Self::internal(cause),
         }
     }
 }
 
-impl std::fmt::Display for Error {
+impl Display for Error {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         api::Error::from(self.clone()).fmt(out)
     }

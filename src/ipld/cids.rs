@@ -1,7 +1,6 @@
 //! Computes the CIDs of new blocks from an import's CID version and hash function.
 
 use cluster_types::Cid;
-use cluster_types::api::phrases::UNKNOWN_HASH;
 use multihash::Multihash;
 use multihash_codetable::Code;
 
@@ -17,7 +16,7 @@ pub enum Error {
     #[error("bad CID Version: unknown CID version: {0}")]
     CidVersion(i64),
     /// No multihash function has the given name.
-    #[error("{UNKNOWN_HASH}")]
+    #[error("hash function name not known")]
     UnknownHash,
     /// go-multihash knows the name of the hash function but has no implementation of it.
     #[error("invalid cid: unknown multihash code {0} ({0:#x}): no such hash registered")]

@@ -24,7 +24,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
 use blockstore::{PinKind, Repo};
-use cluster_types::{Cid, PeerId, Pin};
+use cluster_types::{Cid, PeerId, Pin, api};
 use net::Contact;
 
 pub(super) use self::content::{Content, Ownership};
@@ -52,7 +52,7 @@ impl Member {
     }
 }
 
-type PinLookup = Box<dyn Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync>;
+type PinLookup = Box<dyn Fn(&Cid) -> api::Result<Option<Pin>> + Send + Sync>;
 
 /// The cluster as the node's own cluster peer sees it.
 pub struct ClusterView {
@@ -66,7 +66,7 @@ impl ClusterView {
     /// and `members` lists the other online members without blocking.
     pub fn new(
         peer: PeerId,
-        pin: impl Fn(&Cid) -> Result<Option<Pin>, String> + Send + Sync + 'static,
+        pin: impl Fn(&Cid) -> api::Result<Option<Pin>> + Send + Sync + 'static,
         members: impl Fn() -> Vec<Member> + Send + Sync + 'static,
     ) -> Self {
         Self {

@@ -1,12 +1,10 @@
 //! The error of the embedded node, and its conversions.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
-use cluster_types::Cid;
+use cluster_types::{Cid, api};
 use ipld::read;
-
-/// The start of the message of [`Error::OutOfScope`].
-const OUT_OF_SCOPE: &str = "this gateway serves only its own pinned content";
 
 /// An error of the embedded node. Messages match Kubo's if Kubo has the same error.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -48,19 +46,18 @@ pub enum Error {
     /// A string is not a valid content path. Go: boxo `path`.
     #[error("invalid path {0}")]
     BadPath(String),
-    /// A content path does not exist. The message matches that of boxo's resolver.
-    #[error("{0}")]
-    NoPath(String),
+    /// A content path does not exist.
+    #[error(transparent)]
+    NoPath(read::Missing),
     /// A garbage collection was requested while another was running.
     #[error("{}", blockstore::Error::Collecting)]
     Collecting,
     /// The denylist refuses the content.
     #[error("{}", read::Error::Denied)]
     Denied,
-    /// A request to the cluster-only gateway needs a block that no pin covers. The field is the
-    /// rest of the message.
-    #[error("{OUT_OF_SCOPE}{0}")]
-    OutOfScope(String),
+    /// A request to the cluster-only gateway needs a block that no pin covers.
+    #[error("{}", read::Error::OutOfScope(*_0))]
+    OutOfScope(Cid),
     /// An MFS path does not exist. Go: boxo `mfs`.
     #[error("file does not exist")]
     NoSuchFile,
@@ -70,7 +67,7 @@ pub enum Error {
     /// The current version of a published name cannot be told until the cluster peer knows the
     /// pinset. The field is the reason.
     #[error("the current version is not known: {0}")]
-    VersionUnknown(String),
+    VersionUnknown(api::Error),
     /// Any other error, with its message.
     #[error("{0}")]
     Message(String),
@@ -83,14 +80,23 @@ impl From<store::Error> for Error {
 }
 
 impl Error {
-    pub(crate) fn message(text: impl Into<String>) -> Self {
-        Self::Message(text.into())
+    pub(crate) fn message(text: impl Display) -> Self {
+        Self::Message(text.to_string())
     }
 
-    pub(crate) fn out_of_scope(cid: &Cid) -> Self {
-        Self::OutOfScope(format!(
-            ", and no pin covers the block {cid}: a direct pin covers only its own block"
-        ))
+    pub(crate) fn start(cause: impl Display) -> Self {
+        Self::Start(cause.to_string())
+    }
+
+    /// Creates the error for a name or a page that leads nowhere.
+    pub(crate) fn no_such_name(reason: impl Display) -> Self {
+        Self::NoPath(read::Missing::Name(reason.to_string()))
+    }
+}
+
+impl From<ipld::Error> for Error {
+    fn from(cause: ipld::Error) -> Self {
+        Self::message(cause)
     }
 }
 
@@ -116,27 +122,28 @@ impl From<read::Error> for Error {
         match cause {
             read::Error::NotFound(cid) => Self::NotFound(cid),
             read::Error::BadPath(text) => Self::BadPath(text),
-            read::Error::NoPath(text) => Self::NoPath(text),
+            read::Error::NoPath(missing) => Self::NoPath(missing),
             read::Error::Stopped => Self::Stopped,
             read::Error::Denied => Self::Denied,
-            // A block source fails with a `read::Error`, which has no variant for this refusal.
-            read::Error::Message(text) => match text.strip_prefix(OUT_OF_SCOPE) {
-                Some(rest) => Self::OutOfScope(rest.to_owned()),
-                None => Self::Message(text),
-            },
+            read::Error::OutOfScope(cid) => Self::OutOfScope(cid),
+            read::Error::Decode(cause) => cause.into(),
+            read::Error::Message(text) => Self::Message(text),
         }
     }
 }
 
+/// A block source fails with a [`read::Error`]. The variants on which the gateway and the cluster
+/// peer decide must survive the way there and back.
 impl From<Error> for read::Error {
     fn from(cause: Error) -> Self {
         match cause {
             Error::NotFound(cid) => Self::NotFound(cid),
             Error::BadPath(text) => Self::BadPath(text),
-            Error::NoPath(text) => Self::NoPath(text),
+            Error::NoPath(missing) => Self::NoPath(missing),
             Error::Stopped => Self::Stopped,
             Error::Denied => Self::Denied,
-            _ => Self::Message(cause.to_string()),
+            Error::OutOfScope(cid) => Self::OutOfScope(cid),
+            _ => Self::message(cause),
         }
     }
 }
@@ -153,7 +160,7 @@ mod tests {
     fn refusals_keep_their_type_through_a_reader() {
         let cid = crate::testing::block(b"foreign").cid;
 
-        let refusal = through_reader(Error::out_of_scope(&cid));
+        let refusal = through_reader(Error::OutOfScope(cid));
 
         assert!(matches!(refusal, Error::OutOfScope(_)));
         assert_eq!(

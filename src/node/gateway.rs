@@ -350,8 +350,7 @@ impl Gateway {
             format => format?,
         };
         let car = match format {
-            Some(Format::Car) => car::Options::of(&query, &head.headers)
-                .map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?,
+            Some(Format::Car) => car::Options::of(&query, &head.headers)?,
             _ => car::Options::default(),
         };
 
@@ -541,7 +540,7 @@ async fn resolve_visible(
     path: &Path,
     request: &ContentRequest<'_>,
 ) -> Result<Resolved, Error> {
-    let missing = || Error::NoPath("the site has no such page".to_owned());
+    let missing = || Error::no_such_name("the site has no such page");
     if !request.serves_hidden_files && is_hidden(path) {
         return Err(missing());
     }

@@ -173,8 +173,8 @@ pub fn check_settings(config: &Config) -> Result<(), Error> {
     let dir = &config.folder;
     let network = &config.network;
 
-    ImportSettings::new(&config.import).map_err(Error::Start)?;
-    config.embedded.router_urls().map_err(Error::Start)?;
+    ImportSettings::new(&config.import)?;
+    config.embedded.router_urls().map_err(Error::start)?;
     swarm_key::read(&[&config.embedded.path(dir), dir], network.private)?;
     if !network.denylists.is_empty() {
         Denylist::load(dir, &network.denylists)?;
@@ -327,10 +327,10 @@ impl Node {
             is_alone,
         } = args;
 
-        let import = ImportSettings::new(&import).map_err(Error::Start)?;
+        let import = ImportSettings::new(&import)?;
 
         let node_dir = config.path(&dir);
-        cluster_config::make_folder(&node_dir).map_err(Error::Start)?;
+        cluster_config::make_folder(&node_dir).map_err(Error::start)?;
         check_adoption_finished(&node_dir)?;
 
         let keypair = match keypair {
@@ -383,9 +383,7 @@ impl Node {
             ),
             tasks: tasks.clone(),
         };
-        let swarm = Swarm::start(swarm_args)
-            .await
-            .map_err(|cause| Error::Start(cause.to_string()))?;
+        let swarm = Swarm::start(swarm_args).await.map_err(Error::start)?;
         drop(turn);
 
         let effective = Embedded {
@@ -393,10 +391,10 @@ impl Node {
             ..config.clone()
         };
         let searcher =
-            Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::Start)?;
+            Searcher::new(swarm.clone(), &effective, secret.is_some()).map_err(Error::start)?;
         let fetcher = Fetcher::start(swarm.clone(), searcher, &repo, &tasks);
 
-        let mut resolver_urls = network.resolver_urls(&effective).map_err(Error::Start)?;
+        let mut resolver_urls = network.resolver_urls(&effective).map_err(Error::start)?;
         if secret.is_some() && resolver_urls.values().any(Option::is_some) {
             resolver_urls.clear();
             if !network.dns_resolvers.is_empty() {
@@ -807,9 +805,7 @@ async fn bind_socket(dir: &Path) -> Result<(Multiaddr, Listener), Error> {
     let path = dir.join(SOCKET);
     let addr = socket_address(dir)
         .ok_or_else(|| Error::Start(format!("{} is not UTF-8", path.display())))?;
-    let listener = Listener::bind(&addr)
-        .await
-        .map_err(|cause| Error::Start(cause.to_string()))?;
+    let listener = Listener::bind(&addr).await.map_err(Error::start)?;
 
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
         .map_err(|cause| Error::Start(format!("{}: {cause}", path.display())))?;

@@ -321,7 +321,7 @@ impl Names {
         self.changed.notify_one();
         match published {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
-            published => published.map_err(|cause| Error::message(cause.to_string())),
+            published => published.map_err(Error::message),
         }
     }
 
@@ -378,7 +378,7 @@ impl Names {
             expires_at: expires_at.to_string(),
             ttl,
         };
-        let bytes = ipns::sign(&record, key).map_err(Error::message)?;
+        let bytes = ipns::sign(&record, key)?;
 
         let signed = SignedRecord {
             record,
@@ -466,7 +466,7 @@ impl Names {
             self.links.forget(name);
         }
         self.links.resolve(name).await.map_err(|cause| match cause {
-            Error::Message(message) if self.is_within_cluster => Error::NoPath(message),
+            Error::Message(message) if self.is_within_cluster => Error::no_such_name(message),
             cause => cause,
         })
     }
@@ -596,7 +596,7 @@ impl Names {
     /// Starts a DHT search for the records of a name that are valid at the given time.
     async fn start_lookup(&self, name: &PeerId, valid_at: SystemTime) -> Result<Lookup, Error> {
         let found = self.swarm.get_values(ipns::routing_key(name)).await;
-        let found = found.map_err(|cause| Error::message(cause.to_string()))?;
+        let found = found.map_err(Error::message)?;
         Ok(Lookup::new(*name, found, valid_at, self.search))
     }
 
@@ -662,7 +662,7 @@ impl Names {
 
         match self.distribute(*name, signed.bytes).await {
             Err(net::Error::NoDhtPeers) if allow_offline => Ok(()),
-            published => published.map_err(|cause| Error::message(cause.to_string())),
+            published => published.map_err(Error::message),
         }
     }
 

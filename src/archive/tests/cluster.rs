@@ -55,10 +55,7 @@ impl Source for World {
     async fn read(&self, root: Cid, format: ContentFormat) -> client::Result<Items<Bytes>> {
         let absent = || {
             self.has_refused.set(true);
-            client::Error {
-                code: 404,
-                message: "no daemon has it".into(),
-            }
+            client::Error::refusal(404, "no daemon has it")
         };
         let cids = match format {
             ContentFormat::Blocks(cids) if cids == [root] || !self.has_only_go_holders.get() => {
@@ -98,10 +95,7 @@ impl Source for World {
 
     async fn record_run(&self, id: &str, is_good: bool) -> client::Result<()> {
         if self.is_read_only.get() {
-            return Err(client::Error {
-                code: 403,
-                message: "forbidden".into(),
-            });
+            return Err(client::Error::refusal(403, "forbidden"));
         }
 
         let mut state = self.state.borrow_mut();

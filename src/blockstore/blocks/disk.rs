@@ -59,9 +59,26 @@ pub(crate) fn initialize(dir: &Path) -> io::Result<()> {
     files::create_dir(&dir.join(PACKS))
 }
 
+/// A block directory that belongs to another node.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{dir} holds the blocks of the IPFS node {owner}: use another directory, or delete \
+     {PACKS}/{OWNER_PREFIX}{owner} in it if that node no longer exists"
+)]
+pub(crate) struct ForeignDirectory {
+    dir: PathBuf,
+    owner: String,
+}
+
+impl From<ForeignDirectory> for crate::Error {
+    fn from(cause: ForeignDirectory) -> Self {
+        Self::Start(cause.to_string())
+    }
+}
+
 /// Marks a directory as belonging to a node. Fails if it belongs to another, whose blocks this node
 /// would collect.
-pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
+pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), ForeignDirectory> {
     let Ok(names) = fs::read_dir(dir.join(PACKS)) else {
         return Ok(());
     };
@@ -74,11 +91,10 @@ pub(crate) fn claim(dir: &Path, owner: &str) -> Result<(), String> {
         .collect();
 
     if let Some(other) = owners.iter().find(|other| other.as_str() != owner) {
-        return Err(format!(
-            "{} holds the blocks of the IPFS node {other}: use another directory, or delete \
-             {PACKS}/{OWNER_PREFIX}{other} in it if that node no longer exists",
-            dir.display()
-        ));
+        return Err(ForeignDirectory {
+            dir: dir.to_owned(),
+            owner: other.clone(),
+        });
     }
 
     // The mark cannot be written on a full or failed disk, which must not keep the node from
@@ -101,7 +117,7 @@ impl Disk {
 
     /// Fails if the directory belongs to another node. Another disk can be mounted in its place at
     /// any time.
-    pub(super) fn check_owner(&self) -> Result<(), String> {
+    pub(super) fn check_owner(&self) -> Result<(), ForeignDirectory> {
         self.owner
             .as_deref()
             .map_or(Ok(()), |owner| claim(&self.dir, owner))

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use cluster_types::Cid;
+use cluster_types::{Cid, api};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -16,7 +16,7 @@ const MAX_LOGGED_REASONS: usize = 8;
 
 /// Returns the unpinned DAGs that a collection must spare, or the reason why none may start now. It
 /// may block, and it may change pins.
-pub type Check = Box<dyn Fn() -> Result<Vec<Cid>, String> + Send + Sync>;
+pub type Check = Box<dyn Fn() -> api::Result<Vec<Cid>> + Send + Sync>;
 
 /// The owner's check, and its refusals since the last collection.
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl Gate {
                 }
                 return Some(spared);
             }
-            Err(reason) => reason,
+            Err(refusal) => refusal.message,
         };
 
         let mut logged_reasons = wait.take().map_or(Vec::new(), |wait| wait.logged_reasons);

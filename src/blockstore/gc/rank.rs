@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use cluster_types::Cid;
+use cluster_types::{Cid, api};
 
 use crate::lease::stamp_before;
 
@@ -46,8 +46,7 @@ pub struct Removal {
 }
 
 /// Lists the removals whose root passes the given test. Performs blocking I/O.
-pub type TrashList =
-    Box<dyn Fn(&dyn Fn(&Cid) -> bool) -> Result<Vec<Removal>, String> + Send + Sync>;
+pub type TrashList = Box<dyn Fn(&dyn Fn(&Cid) -> bool) -> api::Result<Vec<Removal>> + Send + Sync>;
 
 /// What the marks say about one block.
 #[derive(Default)]

@@ -54,7 +54,6 @@ mod tests;
 mod transfer;
 mod tree;
 
-use cluster_types::api::phrases::NO_FILE_PARTS;
 use cluster_types::api::{self, Code, NO_DESTINATION};
 
 pub use self::chunker::check_chunker;
@@ -108,7 +107,7 @@ pub enum Error {
     #[error("missing file path or URL, can't create filestore reference")]
     MissingPath,
     /// The request body contained no file, symlink or directory.
-    #[error("{NO_FILE_PARTS}")]
+    #[error("nothing to add: the multipart body has no file parts")]
     NoParts,
     /// The CAR file is invalid. The message is the same as in Go if Go detects the same error.
     #[error("{0}")]

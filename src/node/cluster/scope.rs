@@ -56,7 +56,7 @@ impl Scope {
 
         match self.content.owner(cid, self.is_offline).await? {
             Ownership::Dag(_) | Ownership::Block(_) => Ok(()),
-            Ownership::Foreign | Ownership::Unknown => Err(Error::out_of_scope(&cid)),
+            Ownership::Foreign | Ownership::Unknown => Err(Error::OutOfScope(cid)),
         }
     }
 

@@ -37,7 +37,7 @@ pub(crate) fn start(core: &Arc<Core>) -> Result<(), Error> {
     let streams = core
         .swarm
         .accept(PROTOCOL, MAX_TRUSTED_REQUESTS)
-        .map_err(|cause| Error::Start(cause.to_string()))?;
+        .map_err(Error::start)?;
     core.tasks.spawn_until_stopped(
         "member requests",
         accept_requests(Arc::clone(core), streams),

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use blockstore::Repo;
-use cluster_types::Cid;
 use cluster_types::api::phrases::GC_REFUSED;
+use cluster_types::{Cid, api};
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
@@ -20,7 +20,7 @@ use crate::error::Error;
 /// may wait for that. The result has the incomplete DAGs whose blocks must stay, or says why the
 /// node may not collect.
 pub type CollectionCheck =
-    Box<dyn Fn(Duration) -> BoxFuture<'static, Result<Vec<Cid>, String>> + Send + Sync>;
+    Box<dyn Fn(Duration) -> BoxFuture<'static, api::Result<Vec<Cid>>> + Send + Sync>;
 
 /// Handle to the cluster peer's check. Clones share it.
 #[derive(Clone)]
@@ -42,12 +42,12 @@ impl CollectionGate {
         }
 
         // Automatic collections run on blocking threads, one at a time.
-        let (questions, mut inbox) = mpsc::channel::<oneshot::Sender<Result<Vec<Cid>, String>>>(1);
+        let (questions, mut inbox) = mpsc::channel::<oneshot::Sender<api::Result<Vec<Cid>>>>(1);
         repo.collector().set_gate(Box::new(move || {
             let (respond_to, response) = oneshot::channel();
             // If the task has stopped, the sender is dropped with the question.
             let _ = questions.blocking_send(respond_to);
-            let stopped = |_| Err(Error::Stopped.to_string());
+            let stopped = |_| Err(api::Error::internal(Error::Stopped));
             response.blocking_recv().unwrap_or_else(stopped)
         }));
 
@@ -67,13 +67,13 @@ impl CollectionGate {
     }
 
     /// Waits about `timeout` for permission to collect, like a [`CollectionCheck`].
-    pub(crate) async fn pass(&self, timeout: Duration) -> Result<Vec<Cid>, String> {
+    pub(crate) async fn pass(&self, timeout: Duration) -> api::Result<Vec<Cid>> {
         match self.check.get() {
             Some(check) => check(timeout).await,
             None if !self.expects_check => Ok(Vec::new()),
-            None => Err(format!(
+            None => Err(api::Error::internal(format!(
                 "{GC_REFUSED}: the cluster peer has not started yet; try again later"
-            )),
+            ))),
         }
     }
 }

@@ -79,7 +79,7 @@ impl Denylist {
         let record = Record::new(config_dir);
         let lifted = record
             .check(&first_snapshot, &lists)
-            .map_err(|cause| failed(&cause))?;
+            .map_err(|cause| failed(&cause.to_string()))?;
         Ok(Self {
             lists: RwLock::new(Arc::new(lists)),
             members: OnceLock::new(),
@@ -171,7 +171,7 @@ pub async fn check_denylists(config_dir: &Path, paths: &[String]) -> Result<(), 
 
 /// Returns the lists in and below `directory`, in the order in which they apply. A directory that
 /// does not exist has none. Performs blocking I/O.
-pub fn denylists_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
+pub fn denylists_in(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     if directory.try_exists().is_ok_and(|exists| !exists) {
         return Ok(Vec::new());
     }
@@ -183,7 +183,9 @@ pub fn denylists_in(directory: &Path) -> Result<Vec<PathBuf>, String> {
             files::Found::Directory(_)
             | files::Found::EmptyDirectory(_)
             | files::Found::Misnamed => {}
-            files::Found::Deleted(cause) | files::Found::Unreadable(cause) => return Err(cause),
+            files::Found::Deleted(cause) | files::Found::Unreadable(cause) => {
+                return Err(Error::Message(cause));
+            }
         }
     }
     Ok(lists)

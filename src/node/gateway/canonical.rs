@@ -26,7 +26,7 @@ pub(super) fn protocol_handler_path(
     let (scheme, rest) = uri.split_once("://").unwrap_or_default();
     if !matches!(scheme, "ipfs" | "ipns") {
         let message = format!("uri query parameter scheme must be ipfs or ipns: {uri:?}");
-        return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
+        return Err(GatewayError::bad_request(message));
     }
 
     let (path, query) = match rest.split_once('?') {
@@ -58,7 +58,7 @@ pub(super) fn canonical_redirect(
         .is_some_and(|value| value == "script");
     if rest.is_empty() && is_service_worker {
         let message = "navigator.serviceWorker: registration is not allowed for this scope";
-        return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
+        return Err(GatewayError::bad_request(message));
     }
 
     if *origin != Origin::Shared {

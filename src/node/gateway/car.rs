@@ -67,26 +67,27 @@ impl Options {
         .wanted(Vec::new(), cid, u64::MAX)
     }
 
-    /// Parses CAR parameters from the query, falling back to the `Accept` header. The error is a
-    /// message for the client.
-    pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Self, String> {
+    /// Parses CAR parameters from the query, falling back to the `Accept` header.
+    pub(super) fn of(query: &Query, headers: &HeaderMap) -> Result<Self, GatewayError> {
         let parameter = |name| parameter(name, query, headers);
 
         if !matches!(parameter("version").as_str(), "" | "1") {
-            return Err(
-                "unsupported application/vnd.ipld.car version: only version=1 is supported".into(),
-            );
+            return Err(GatewayError::bad_request(
+                "unsupported application/vnd.ipld.car version: only version=1 is supported",
+            ));
         }
         if !matches!(parameter("order").as_str(), "" | "unk" | "dfs") {
-            return Err("unsupported application/vnd.ipld.car block order parameter".into());
+            return Err(GatewayError::bad_request(
+                "unsupported application/vnd.ipld.car block order parameter",
+            ));
         }
         let repeats = match parameter("dups").as_str() {
             "" | "n" => false,
             "y" => true,
             other => {
-                return Err(format!(
+                return Err(GatewayError::bad_request(format!(
                     "unsupported application/vnd.ipld.car content type dups parameter: {other:?}"
-                ));
+                )));
             }
         };
 
@@ -95,12 +96,18 @@ impl Options {
             "all" => Scope::All,
             "entity" => Scope::Entity,
             "block" => Scope::Block,
-            _ => return Err("unsupported dag-scope URL parameter".into()),
+            _ => {
+                return Err(GatewayError::bad_request(
+                    "unsupported dag-scope URL parameter",
+                ));
+            }
         };
         let bytes = match query.get("entity-bytes") {
             "" if !query.contains("entity-bytes") => (0, None),
             text => range(text).ok_or_else(|| {
-                format!("invalid application/vnd.ipld.car entity-bytes URL parameter: {text:?}")
+                GatewayError::bad_request(format!(
+                    "invalid application/vnd.ipld.car entity-bytes URL parameter: {text:?}"
+                ))
             })?,
         };
 
@@ -294,7 +301,7 @@ fn range(text: &str) -> Option<(i64, Option<i64>)> {
 mod tests {
     use super::*;
 
-    fn request(query: &str, accept: &str) -> Result<Options, String> {
+    fn request(query: &str, accept: &str) -> Result<Options, GatewayError> {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, accept.parse().unwrap());
         Options::of(&Query::parse(query), &headers)

@@ -57,7 +57,7 @@ impl Format {
                 || kind.starts_with("application/vnd.ipfs.")
             {
                 let message = format!("unsupported response format requested: {kind}");
-                return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
+                return Err(GatewayError::bad_request(message));
             }
         }
 

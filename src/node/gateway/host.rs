@@ -303,22 +303,23 @@ pub(super) fn check_request(head: &Parts) -> Result<(), GatewayError> {
         .map(|authority| authority.as_str().as_bytes());
 
     for host in headers.map(|value| value.as_bytes()).chain(target) {
-        check_host(String::from_utf8_lossy(host).trim_ascii())
-            .map_err(|message| GatewayError::new(StatusCode::BAD_REQUEST, message))?;
+        check_host(String::from_utf8_lossy(host).trim_ascii())?;
     }
     Ok(())
 }
 
 /// Rejects a host that is too long or malformed. An HTTP/1.0 client may send none.
-fn check_host(host: &str) -> Result<(), String> {
+fn check_host(host: &str) -> Result<(), GatewayError> {
     if host.len() > MAX_HOST_BYTES {
-        return Err(format!(
+        return Err(GatewayError::bad_request(format!(
             "the host has {} bytes, the limit is {MAX_HOST_BYTES}",
             host.len()
-        ));
+        )));
     }
     if !host.is_empty() && !is_host_well_formed(host) {
-        return Err(format!("{host:?} is not a host name"));
+        return Err(GatewayError::bad_request(format!(
+            "{host:?} is not a host name"
+        )));
     }
     Ok(())
 }
@@ -450,7 +451,7 @@ fn label(text: &str, cid: &Cid) -> Result<String, GatewayError> {
     }
 
     let message = format!("CID incompatible with DNS label length limit of {MAX_LABEL}: {shorter}");
-    Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
+    Err(GatewayError::bad_request(message))
 }
 
 /// Returns whether a DNS label may be a DNSLink domain with its dots encoded as dashes.
@@ -468,7 +469,7 @@ fn inline_domain(domain: &str) -> Result<String, GatewayError> {
     let message = format!(
         "inlined DNSLink incompatible with DNS label length limit of {MAX_LABEL}: {label:?}"
     );
-    Err(GatewayError::new(StatusCode::BAD_REQUEST, message))
+    Err(GatewayError::bad_request(message))
 }
 
 /// Decodes a DNS label such as `my-v--long-example-com` into the domain `my.v-long.example.com`.

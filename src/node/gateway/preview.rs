@@ -28,7 +28,7 @@ pub(super) fn page(
     cid: &Cid,
     format: Format,
     n_bytes: usize,
-    value: Result<Value, String>,
+    value: Result<Value, ipld::Error>,
     request: &ContentRequest<'_>,
 ) -> String {
     let query_value = format.query_value();
@@ -52,7 +52,7 @@ pub(super) fn page(
             writeln!(
                 body,
                 "<p>The block cannot be shown: {}</p>",
-                pages::escape(&cause)
+                pages::escape(&cause.to_string())
             )
             .unwrap_or_default();
         }

@@ -21,7 +21,7 @@ pub(super) async fn serve(
     is_offline: bool,
     request: &ContentRequest<'_>,
 ) -> Result<Response, GatewayError> {
-    let refused = |message: String| GatewayError::new(StatusCode::BAD_REQUEST, message);
+    let refused = |message: String| GatewayError::bad_request(message);
     let name = match &request.path {
         Path::Immutable { .. } => {
             return Err(refused(format!("{} is not an IPNS link", request.text)));

@@ -57,6 +57,10 @@ impl GatewayError {
         }
     }
 
+    pub(super) fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
     /// Creates the error for a path that cannot be resolved.
     pub(super) fn unresolved(path: &str, cause: &Error) -> Self {
         let error = Self::from(cause);
@@ -137,8 +141,7 @@ pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
 pub(super) fn redirect(status: StatusCode, location: &str) -> Result<Response, GatewayError> {
     let mut response = respond::empty(status);
     let location = HeaderValue::from_bytes(location.as_bytes());
-    let location = location
-        .map_err(|_| GatewayError::new(StatusCode::BAD_REQUEST, "the place cannot be named"))?;
+    let location = location.map_err(|_| GatewayError::bad_request("the place cannot be named"))?;
     response.headers_mut().insert(LOCATION, location);
     Ok(response)
 }

@@ -129,8 +129,7 @@ impl Router {
                 let message = format!("{} {PREFIX}{endpoint} is not supported", head.method);
                 Err(GatewayError::new(StatusCode::NOT_IMPLEMENTED, message))
             }
-            _ => Err(GatewayError::new(
-                StatusCode::BAD_REQUEST,
+            _ => Err(GatewayError::bad_request(
                 "unknown path; use /routing/v1/providers/CID, /routing/v1/peers/ID or \
                  /routing/v1/ipns/NAME",
             )),
@@ -287,10 +286,7 @@ fn busy() -> GatewayError {
 }
 
 fn invalid(expected: &str) -> GatewayError {
-    GatewayError::new(
-        StatusCode::BAD_REQUEST,
-        format!("the path must end with {expected}"),
-    )
+    GatewayError::bad_request(format!("the path must end with {expected}"))
 }
 
 /// Returns whether the `Accept` header names a media type, with a weight above zero.

@@ -14,6 +14,8 @@ use ipld::{LIBP2P_KEY, Value};
 use libp2p::identity::{Keypair, PublicKey};
 use prost::Message as _;
 
+use crate::error::Error;
+
 /// Maximum size of an IPNS record. See "Record Size Limit" in the specification.
 pub(crate) const MAX_BYTES: usize = 10 << 10;
 /// TTL of a record that states none. Go: boxo `namesys`, `DefaultResolverCacheTTL`.
@@ -85,7 +87,7 @@ pub(crate) struct SignedRecord {
 
 impl SignedRecord {
     /// Decodes an IPNS record and verifies that it is valid for `name` at `now`.
-    pub(crate) fn read(name: &PeerId, bytes: Vec<u8>, now: SystemTime) -> Result<Self, String> {
+    pub(crate) fn read(name: &PeerId, bytes: Vec<u8>, now: SystemTime) -> Result<Self, Flaw> {
         Ok(Self {
             record: verify(name, &bytes, now)?,
             bytes,
@@ -122,7 +124,7 @@ pub(crate) fn is_better(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool
 }
 
 /// Encodes and signs an IPNS record.
-pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
+pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, Error> {
     let ttl = i64::try_from(record.ttl.as_nanos())
         .unwrap_or(i64::MAX)
         .cast_unsigned();
@@ -144,7 +146,6 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         (b"TTL".to_vec(), Value::Int(i128::from(ttl))),
     ]));
 
-    let failed = |cause: libp2p::identity::SigningError| cause.to_string();
     // Like Kubo, the node also writes a V1 signature for clients from before 2021. It covers the
     // name of the validity type, not its number.
     let v1_data = [
@@ -158,7 +159,7 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
     let is_inline = public.to_peer_id().as_ref().code() == IDENTITY;
     let entry = Entry {
         value: Some(record.value.clone().into_bytes()),
-        signature_v1: Some(key.sign(&v1_data).map_err(failed)?),
+        signature_v1: Some(key.sign(&v1_data).map_err(Error::message)?),
         validity_type: Some(0),
         validity: Some(record.expires_at.clone().into_bytes()),
         sequence: Some(record.sequence),
@@ -166,13 +167,13 @@ pub(crate) fn sign(record: &Record, key: &Keypair) -> Result<Vec<u8>, String> {
         public_key: (!is_inline).then(|| public.encode_protobuf()),
         signature_v2: Some(
             key.sign(&[SIGNATURE_PREFIX, &data].concat())
-                .map_err(failed)?,
+                .map_err(Error::message)?,
         ),
         data: Some(data),
     };
 
     let bytes = entry.encode_to_vec();
-    check_size(&bytes).map_err(|flaw| flaw.to_string())?;
+    check_size(&bytes).map_err(Error::message)?;
     Ok(bytes)
 }
 
@@ -184,10 +185,8 @@ fn check_size(bytes: &[u8]) -> Result<(), Flaw> {
 }
 
 /// Verifies that an encoded IPNS record is valid for `name` at `now`, and returns its content.
-pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, String> {
-    Unverified::decode(bytes)
-        .and_then(|record| record.verify(name, now))
-        .map_err(|flaw| flaw.to_string())
+pub(crate) fn verify(name: &PeerId, bytes: &[u8], now: SystemTime) -> Result<Record, Flaw> {
+    Unverified::decode(bytes)?.verify(name, now)
 }
 
 /// A decoded record whose signature has not been checked.
@@ -205,7 +204,8 @@ impl Unverified {
             return Err(Flaw::NoData);
         }
 
-        let data = ipld::decode_cbor(entry.data(), true).map_err(Flaw::Malformed)?;
+        let data = ipld::decode_cbor(entry.data(), true)
+            .map_err(|cause| Flaw::Malformed(cause.to_string()))?;
         Ok(Self { entry, data })
     }
 
@@ -242,7 +242,7 @@ impl Unverified {
         let text = String::from_utf8_lossy(self.bytes("Validity").unwrap_or_default());
         match Time::parse_rfc3339(&text) {
             Ok(time) => Ok((time, text.into_owned())),
-            Err(cause) => Err(Flaw::BadExpiry(text.into_owned(), cause)),
+            Err(cause) => Err(Flaw::BadExpiry(text.into_owned(), cause.to_string())),
         }
     }
 
@@ -360,19 +360,18 @@ fn public_key(name: &PeerId, embedded: &[u8]) -> Result<PublicKey, Flaw> {
 
 /// Stores a record that another node has published, even an expired one, unless the repository has
 /// a later one. Performs blocking I/O.
-pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), String> {
-    let record = verify(name, bytes, SystemTime::UNIX_EPOCH)?;
+pub fn adopt_record(repo: &blockstore::Repo, name: &PeerId, bytes: &[u8]) -> Result<(), Error> {
+    let record = verify(name, bytes, SystemTime::UNIX_EPOCH).map_err(Error::message)?;
 
     let row = name.to_bytes();
-    let stored = repo.name_record(&row).map_err(|cause| cause.to_string())?;
+    let stored = repo.name_record(&row)?;
     let stored = stored.and_then(|stored| verify(name, &stored, SystemTime::UNIX_EPOCH).ok());
     if stored.is_some_and(|stored| stored.sequence >= record.sequence) {
         return Ok(());
     }
 
     let lifetime = super::LIFETIME.max(record.remaining_lifetime(SystemTime::now()));
-    repo.set_name_record(&row, bytes.to_vec(), lifetime)
-        .map_err(|cause| cause.to_string())
+    Ok(repo.set_name_record(&row, bytes.to_vec(), lifetime)?)
 }
 
 /// Returns the DHT key of a name's IPNS record.
@@ -436,7 +435,10 @@ mod tests {
             now(),
         )
         .unwrap_err();
-        assert_eq!(refused, "the record ended at 2020-01-02T03:04:05Z");
+        assert_eq!(
+            refused.to_string(),
+            "the record ended at 2020-01-02T03:04:05Z"
+        );
     }
 
     #[test]
@@ -532,6 +534,7 @@ mod tests {
         assert!(
             sign(&long, &fixed_key())
                 .unwrap_err()
+                .to_string()
                 .contains("at most 10240")
         );
     }

@@ -80,9 +80,7 @@ pub struct PrivateKey {
 impl PrivateKey {
     /// Returns the private key of a key pair.
     pub fn of(keypair: Keypair) -> Result<Self, Error> {
-        let protobuf = keypair
-            .to_protobuf_encoding()
-            .map_err(|cause| Error::message(cause.to_string()))?;
+        let protobuf = keypair.to_protobuf_encoding().map_err(Error::message)?;
         Ok(Self { keypair, protobuf })
     }
 
@@ -153,7 +151,7 @@ impl PrivateKey {
                 )));
             }
         };
-        let info = info.map_err(|cause| Error::message(cause.to_string()))?;
+        let info = info.map_err(Error::message)?;
 
         Ok(to_pem(info).into_bytes())
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use cluster_types::Cid;
+use cluster_types::{Cid, api};
 use futures::future::BoxFuture;
 
 use crate::error::Error;
@@ -16,7 +16,7 @@ use crate::error::Error;
 pub trait CurrentVersions: Send + Sync {
     /// Returns the CID of the current version, or `None` if the name has none. An error says why it
     /// is not known.
-    fn current<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Cid>, String>>;
+    fn current<'a>(&'a self, name: &'a str) -> BoxFuture<'a, api::Result<Option<Cid>>>;
 }
 
 /// The configured host names. Clones share their state.
@@ -58,11 +58,11 @@ impl PublishedHosts {
     pub(crate) async fn current(&self, name: &str) -> Result<Cid, Error> {
         let current = match self.versions.get() {
             Some(versions) => versions.current(name).await,
-            None => Err("the cluster peer is not running".to_owned()),
+            None => Err(api::Error::internal("the cluster peer is not running")),
         };
 
         current.map_err(Error::VersionUnknown)?.ok_or_else(|| {
-            Error::NoPath(format!(
+            Error::no_such_name(format!(
                 "the published name {name:?} has no current version"
             ))
         })

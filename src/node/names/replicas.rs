@@ -133,7 +133,7 @@ impl Names {
             self.refresh_from_members(name).await?
         };
         found.ok_or_else(|| {
-            Error::NoPath(format!(
+            Error::no_such_name(format!(
                 "{}: no member of the cluster has a record of it",
                 Error::Unresolved
             ))

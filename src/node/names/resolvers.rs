@@ -22,8 +22,11 @@ const MAX_MESSAGE_BYTES: usize = 65_535;
 #[error("the resolver {origin} failed: {cause}")]
 pub(super) struct ServiceError {
     origin: String,
-    cause: String,
+    cause: Cause,
 }
+
+/// An error of the DNS library, of HTTP or of the service. Nobody tells them apart.
+type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// The resolvers by domain suffix.
 #[derive(Default)]
@@ -31,7 +34,7 @@ pub(crate) struct Resolvers {
     /// `None` stands for the system's resolver, and the empty suffix for all domains.
     urls: BTreeMap<String, Option<Url>>,
     /// Built on first use, because loading the system's root certificates is slow.
-    client: OnceLock<Result<Client, String>>,
+    client: OnceLock<Result<Client, HttpError>>,
 }
 
 impl Resolvers {
@@ -79,46 +82,47 @@ impl Resolvers {
         })
     }
 
-    async fn ask_service(&self, url: &Url, name: &str) -> Result<Vec<Record>, String> {
+    async fn ask_service(&self, url: &Url, name: &str) -> Result<Vec<Record>, Cause> {
         let Ok(name) = Name::from_utf8(name) else {
             return Ok(Vec::new());
         };
         let mut query = Message::query();
         query.metadata.recursion_desired = true;
         query.add_query(Query::query(name, RecordType::TXT));
-        let query = query.to_vec().map_err(|cause| cause.to_string())?;
+        let query = query.to_vec()?;
 
         let response = self.post(url, query).await?;
-        let message = Message::from_vec(&response).map_err(|cause| cause.to_string())?;
+        let message = Message::from_vec(&response)?;
         match message.metadata.response_code {
             ResponseCode::NoError | ResponseCode::NXDomain => Ok(message.answers),
-            code => Err(code.to_string()),
+            code => Err(code.to_string().into()),
         }
     }
 
-    async fn post(&self, url: &Url, query: Vec<u8>) -> Result<Vec<u8>, String> {
+    async fn post(&self, url: &Url, query: Vec<u8>) -> Result<Vec<u8>, Cause> {
         let client = self.client.get_or_init(|| {
             // Only the operator chooses who learns the names.
             let builder = cluster_outbound::client_builder().redirect(redirect::Policy::none());
-            builder.build().map_err(describe)
+            builder.build().map_err(HttpError::from)
         });
         let request = client
-            .as_ref()?
+            .as_ref()
+            .map_err(HttpError::clone)?
             .post(url.clone())
             .header(CONTENT_TYPE, DNS_MESSAGE)
             .header(ACCEPT, DNS_MESSAGE)
             .body(query);
 
-        let mut response = request.send().await.map_err(describe)?;
+        let mut response = request.send().await.map_err(HttpError::from)?;
         if !response.status().is_success() {
-            return Err(format!("status {}", response.status()));
+            return Err(format!("status {}", response.status()).into());
         }
 
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(describe)? {
+        while let Some(chunk) = response.chunk().await.map_err(HttpError::from)? {
             body.extend_from_slice(&chunk);
             if body.len() > MAX_MESSAGE_BYTES {
-                return Err("the response is too long".to_owned());
+                return Err("the response is too long".into());
             }
         }
         Ok(body)
@@ -126,22 +130,18 @@ impl Resolvers {
 }
 
 /// Only NXDOMAIN or an empty answer means that the name has no records.
-async fn ask_system(name: &str) -> Result<Vec<Record>, String> {
+async fn ask_system(name: &str) -> Result<Vec<Record>, Cause> {
     let Ok(name) = Name::from_utf8(name) else {
         return Ok(Vec::new());
     };
-    let builder = TokioResolver::builder_tokio().map_err(|cause| cause.to_string())?;
-    let resolver = builder.build().map_err(|cause| cause.to_string())?;
+    let builder = TokioResolver::builder_tokio()?;
+    let resolver = builder.build()?;
 
     match resolver.txt_lookup(name).await {
         Ok(response) => Ok(response.answers().to_vec()),
         Err(cause) if cause.is_no_records_found() => Ok(Vec::new()),
-        Err(cause) => Err(cause.to_string()),
+        Err(cause) => Err(cause.into()),
     }
-}
-
-fn describe(error: reqwest::Error) -> String {
-    HttpError::from(error).to_string()
 }
 
 #[cfg(test)]

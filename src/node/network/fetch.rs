@@ -262,7 +262,7 @@ impl Session {
         self.fetcher
             .swarm
             .check_verifiable(&cid)
-            .map_err(|cause| Error::message(cause.to_string()))?;
+            .map_err(Error::message)?;
 
         // Kubo never sends an empty block, and its CID says all there is to know.
         if ipld::hash::verify(&cid, &[]).is_ok() {
@@ -411,7 +411,7 @@ impl Session {
                     .await
             }
         };
-        let fetched = fetched.map_err(|cause| Error::message(cause.to_string()))?;
+        let fetched = fetched.map_err(Error::message)?;
 
         let sender = fetched.from.ok_or(Error::Stopped)?;
         Ok((fetched.block, Sender::Peer(sender)))

@@ -45,7 +45,7 @@ async fn gateway(configured: &Multiaddr) -> Result<Listener, Error> {
                 addr = free.into_iter().next().unwrap_or(addr);
             }
             bound => {
-                let listener = bound.map_err(|cause| Error::Start(cause.to_string()))?;
+                let listener = bound.map_err(Error::start)?;
                 if addr != *configured {
                     log_moved_ports(
                         "gateway",
@@ -66,7 +66,7 @@ pub(crate) async fn exactly(configured: &[Multiaddr]) -> Result<Vec<Listener>, E
     let mut listeners = Vec::new();
     for addr in configured {
         let listener = Listener::bind(addr).await;
-        listeners.push(listener.map_err(|cause| Error::Start(cause.to_string()))?);
+        listeners.push(listener.map_err(Error::start)?);
     }
     Ok(listeners)
 }

@@ -59,7 +59,7 @@ impl PeerLists {
         }
 
         let name = path.display().to_string();
-        let text = read_text(&path).map_err(Error::Start)?;
+        let text = read_text(&path).map_err(Error::start)?;
         let mut lists: Lists = serde_json::from_str(&text).map_err(|cause| {
             Error::Start(format!(
                 "cannot read {name}: {cause}; correct or delete the file"
@@ -72,7 +72,7 @@ impl PeerLists {
                 "the configured bootstrap list has changed and replaces the one in {name}"
             );
             lists = unedited(lists.peering);
-            save(&path, &lists).map_err(Error::Start)?;
+            save(&path, &lists).map_err(Error::start)?;
         } else if lists.bootstrap != configured {
             info!(
                 target: "node",
@@ -118,12 +118,12 @@ impl PeerLists {
         }
 
         if edited != *current {
-            save(&self.path, &edited).map_err(Error::Message)?;
+            save(&self.path, &edited)?;
             swarm.replace_bootstrap(&current.bootstrap, &edited.bootstrap);
             *current = edited;
             searcher
                 .select_routers(&current.bootstrap)
-                .map_err(Error::Message)?;
+                .map_err(Error::message)?;
         }
 
         Ok(result)
@@ -135,9 +135,8 @@ pub fn adopt_peering(
     config: &Embedded,
     config_dir: &Path,
     addrs: &[Multiaddr],
-) -> Result<(), String> {
-    let opened = PeerLists::open(&config.path(config_dir), &config.bootstrap);
-    let opened = opened.map_err(|cause| cause.to_string())?;
+) -> Result<(), Error> {
+    let opened = PeerLists::open(&config.path(config_dir), &config.bootstrap)?;
 
     let mut lists = opened.get();
     for addr in addrs {
@@ -147,16 +146,16 @@ pub fn adopt_peering(
     }
 
     if lists.peering.len() > MAX_ADDRS || contacts(&lists.peering).len() > MAX_PEERS {
-        return Err(format!(
+        return Err(Error::message(format!(
             "the node keeps at most {MAX_PEERS} peers with {MAX_ADDRS} addresses"
-        ));
+        )));
     }
     save(&opened.path, &lists)
 }
 
-fn save(path: &Path, lists: &Lists) -> Result<(), String> {
-    let text = serde_json::to_string_pretty(lists).map_err(|cause| cause.to_string())?;
-    write_private(path, &format!("{text}\n"))
+fn save(path: &Path, lists: &Lists) -> Result<(), Error> {
+    let text = serde_json::to_string_pretty(lists).map_err(Error::message)?;
+    write_private(path, &format!("{text}\n")).map_err(Error::message)
 }
 
 #[cfg(test)]

@@ -20,6 +20,25 @@ const HEADER: &str = "/key/swarm/psk/1.0.0/";
 /// Maximum size of a `swarm.key` file.
 const MAX_BYTES: usize = 4096;
 
+/// Why a file holds no key. Messages match go-libp2p's if it has the same error.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum Malformed {
+    #[error("a key has at most {MAX_BYTES} bytes, this one {0}")]
+    TooLarge(usize),
+    #[error("{0}")]
+    Text(&'static str),
+    #[error("expected file header {HEADER}, got: {0}")]
+    Header(String),
+    #[error("unknown encoding: {0}")]
+    Encoding(String),
+    #[error(transparent)]
+    Hex(#[from] hex::FromHexError),
+    #[error(transparent)]
+    Base64(#[from] base64::DecodeError),
+    #[error("the key has {0} bytes instead of 32")]
+    Length(usize),
+}
+
 /// Returns the key in the directories of a node, whatever its peer's configuration requires.
 /// Performs blocking I/O.
 pub fn find(config: &Embedded, config_dir: &Path) -> Result<Option<[u8; 32]>, Error> {
@@ -47,7 +66,7 @@ pub fn derive(secret: &[u8; 32]) -> [u8; 32] {
 }
 
 /// Writes `swarm.key` into a directory, readable only by its owner. Performs blocking I/O.
-pub fn save(dir: &Path, key: &[u8; 32]) -> Result<(), String> {
+pub fn save(dir: &Path, key: &[u8; 32]) -> Result<(), cluster_config::Error> {
     write_private(
         &dir.join(FILE),
         &format!("{HEADER}\n/base16/\n{}\n", hex::encode(key)),
@@ -55,7 +74,7 @@ pub fn save(dir: &Path, key: &[u8; 32]) -> Result<(), String> {
 }
 
 /// Marks a directory, so that its node refuses to start without a key. Performs blocking I/O.
-pub fn require(dir: &Path) -> Result<(), String> {
+pub fn require(dir: &Path) -> Result<(), cluster_config::Error> {
     write_private(
         &dir.join(MARKER),
         "While this file exists, the IPFS node does not start without a swarm.key.\n",
@@ -89,7 +108,7 @@ pub(crate) fn load(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>
 /// public network.
 pub(crate) fn read(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>, Error> {
     for path in dirs.iter().map(|dir| dir.join(FILE)) {
-        let failed = |cause: &str| {
+        let failed = |cause: &dyn std::fmt::Display| {
             Error::Start(format!(
                 "failed to configure private network: {}: {cause}",
                 path.display()
@@ -99,7 +118,7 @@ pub(crate) fn read(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>
         let bytes = match std::fs::read(&path) {
             Ok(bytes) => text::to_utf8(bytes),
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => continue,
-            Err(cause) => return Err(failed(&cause.to_string())),
+            Err(cause) => return Err(failed(&cause)),
         };
         return parse(&bytes).map(Some).map_err(|cause| failed(&cause));
     }
@@ -127,11 +146,11 @@ pub(crate) fn read(dirs: &[&Path], is_required: bool) -> Result<Option<[u8; 32]>
 
 /// Splits off the first line, and returns it without its terminator, together with the remaining
 /// bytes.
-fn split_line(bytes: &[u8], terminator: u8) -> Result<(&[u8], &[u8]), String> {
+fn split_line(bytes: &[u8], terminator: u8) -> Result<(&[u8], &[u8]), Malformed> {
     let end = bytes
         .iter()
         .position(|byte| *byte == terminator)
-        .ok_or("EOF")?;
+        .ok_or(Malformed::Text("EOF"))?;
     Ok((bytes[..end].trim_ascii_end(), &bytes[end + 1..]))
 }
 
@@ -141,15 +160,12 @@ fn quoted(line: &[u8]) -> &str {
     text.unwrap_or("a line that may contain the key")
 }
 
-fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
+fn parse(bytes: &[u8]) -> Result<[u8; 32], Malformed> {
     if bytes.len() > MAX_BYTES {
-        return Err(format!(
-            "a key has at most {MAX_BYTES} bytes, this one {}",
-            bytes.len()
-        ));
+        return Err(Malformed::TooLarge(bytes.len()));
     }
 
-    text::check_start(bytes)?;
+    text::check_start(bytes).map_err(Malformed::Text)?;
 
     // The header decides how lines end, because a binary key may contain both CR and LF.
     let before_lf = bytes
@@ -164,10 +180,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
 
     let (header, rest) = split_line(bytes, terminator)?;
     if header != HEADER.as_bytes() {
-        return Err(format!(
-            "expected file header {HEADER}, got: {}",
-            quoted(header)
-        ));
+        return Err(Malformed::Header(quoted(header).into()));
     }
 
     let (encoding, rest) = split_line(rest, terminator)?;
@@ -175,7 +188,7 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
         b"/bin/" => rest.to_vec(),
         b"/base16/" => {
             let digits = rest.get(..64).unwrap_or(rest.trim_ascii_end());
-            hex::decode(digits).map_err(|cause| cause.to_string())?
+            hex::decode(digits)?
         }
         b"/base64/" => {
             let digits: Vec<u8> = rest
@@ -183,16 +196,14 @@ fn parse(bytes: &[u8]) -> Result<[u8; 32], String> {
                 .copied()
                 .filter(|byte| !b"\r\n".contains(byte))
                 .collect();
-            STANDARD.decode(digits).map_err(|cause| cause.to_string())?
+            STANDARD.decode(digits)?
         }
-        other => {
-            return Err(format!("unknown encoding: {}", quoted(other)));
-        }
+        other => return Err(Malformed::Encoding(quoted(other).into())),
     };
 
     key.first_chunk::<32>()
         .copied()
-        .ok_or_else(|| format!("the key has {} bytes instead of 32", key.len()))
+        .ok_or(Malformed::Length(key.len()))
 }
 
 #[cfg(test)]
@@ -244,7 +255,7 @@ mod tests {
             ),
             (parse(b""), "EOF"),
         ] {
-            let refused = refused.unwrap_err();
+            let refused = refused.unwrap_err().to_string();
             assert!(refused.contains(expected), "{refused}");
         }
     }

@@ -18,7 +18,7 @@ pub(crate) async fn load(
     dir: &Path,
     tasks: &Tasks,
 ) -> Result<SwarmOptions, Error> {
-    let ranges = network.filtered_ranges().map_err(Error::Start)?;
+    let ranges = network.filtered_ranges().map_err(Error::start)?;
     let mut options = SwarmOptions {
         announce: config.announce_multiaddress.clone(),
         append_announce: network.append_announce_multiaddress.clone(),

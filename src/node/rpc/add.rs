@@ -1,5 +1,6 @@
 //! The `add` endpoint, which imports uploaded files into the node's repository.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use cluster_api::rpc::add::{AddRequest, ImportDefaults, Output};
@@ -17,6 +18,7 @@ use super::mfs;
 use super::options::Announcement;
 use crate::Core;
 use crate::content::mfs::CidFormat;
+use crate::error::Error;
 
 /// The `ipfs_connector.import` section, in the forms in which the commands need it.
 pub(crate) struct ImportSettings {
@@ -26,20 +28,20 @@ pub(crate) struct ImportSettings {
 }
 
 impl ImportSettings {
-    pub(crate) fn new(config: &cluster_config::Import) -> Result<Self, String> {
-        let section = config.to_kubo_section()?;
-        let invalid = |cause: String| format!("ipfs_connector.import: {cause}");
-        let defaults = ImportDefaults::parse(&section).map_err(invalid)?;
+    pub(crate) fn new(config: &cluster_config::Import) -> Result<Self, Error> {
+        let section = config.to_kubo_section().map_err(Error::start)?;
+        let invalid = |cause: &dyn Display| Error::Start(format!("ipfs_connector.import: {cause}"));
+        let defaults = ImportDefaults::parse(&section).map_err(|cause| invalid(&cause))?;
 
         let settings = Self { section, defaults };
         let hash = settings.hash_name().to_lowercase();
         if !names::hash_code(&hash).is_some_and(names::is_allowed) {
-            return Err(invalid(format!(
+            return Err(invalid(&format!(
                 "the hash function {hash:?} is not supported"
             )));
         }
         if let Some(chunker) = &config.chunker {
-            ipld::adder::check_chunker(chunker).map_err(|cause| invalid(cause.to_string()))?;
+            ipld::adder::check_chunker(chunker).map_err(|cause| invalid(&cause))?;
         }
         Ok(settings)
     }

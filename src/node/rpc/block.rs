@@ -167,7 +167,7 @@ impl CidOptions {
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
 
         if self.is_v0 {
-            return Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()));
+            return Cid::new_v0(hash).map_err(Error::message);
         }
         Ok(Cid::new_v1(self.codec, hash))
     }

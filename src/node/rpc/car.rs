@@ -223,10 +223,7 @@ async fn import_car(
     loop {
         let next = next_block(&mut sections)
             .await
-            .map_err(|cause| match previous {
-                Some(cid) => Failure::new(format!("import failed after block \"{cid}\": {cause}")),
-                None => Failure::new(format!("import failed: {cause}")),
-            })?;
+            .map_err(|cause| import_failure(previous, &cause))?;
 
         let is_end = next.is_none();
         if let Some(block) = next {
@@ -274,20 +271,27 @@ fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), E
         .map_err(|cause| failed(Error::message(cause)))
 }
 
-/// Reads the next block of a CAR file. Returns `None` after the last block.
-async fn next_block(sections: &mut Sections<'_>) -> Result<Option<Block>, String> {
-    let message = |cause| match cause {
+/// Returns Kubo's failure for a CAR file that cannot be read after the block `previous`.
+fn import_failure(previous: Option<Cid>, cause: &ipld::car::Error) -> Failure {
+    let cause: &dyn std::fmt::Display = match cause {
         ipld::car::Error::TooLong { .. } => {
-            "invalid section data, length of read beyond allowable maximum".to_owned()
+            &"invalid section data, length of read beyond allowable maximum"
         }
-        cause => cause.to_string(),
+        cause => cause,
     };
+    match previous {
+        Some(cid) => Failure::new(format!("import failed after block \"{cid}\": {cause}")),
+        None => Failure::new(format!("import failed: {cause}")),
+    }
+}
 
-    while let Some(mut section) = sections.next().await.map_err(message)? {
+/// Reads the next block of a CAR file. Returns `None` after the last block.
+async fn next_block(sections: &mut Sections<'_>) -> Result<Option<Block>, ipld::car::Error> {
+    while let Some(mut section) = sections.next().await? {
         if section.len() <= MAX_COPIED_BYTES {
             section = Bytes::copy_from_slice(&section);
         }
-        if let Some(block) = ipld::car::split(&section).map_err(message)? {
+        if let Some(block) = ipld::car::split(&section)? {
             return Ok(Some(block));
         }
     }

@@ -212,16 +212,21 @@ fn refuse_secret(key: &str) -> Result<(), Failure> {
 }
 
 /// Finds the value of a dotted key. The errors are those of Kubo's `MapGetKV`.
-fn lookup<'a>(all: &'a mut Value, key: &str) -> Result<&'a mut Value, String> {
+fn lookup<'a>(all: &'a mut Value, key: &str) -> Result<&'a mut Value, Failure> {
+    let failed = |names: &[&str], fault: &str| {
+        let cause = format!("{} {fault}", names.join("."));
+        Failure::new(format!("failed to get config value: {}", quote(&cause)))
+    };
+
     let names: Vec<&str> = key.split('.').collect();
     let mut value = all;
     for (at, name) in names.iter().enumerate() {
         let section = value
             .as_object_mut()
-            .ok_or_else(|| format!("{} key is not a map", names[..at].join(".")))?;
+            .ok_or_else(|| failed(&names[..at], "key is not a map"))?;
         value = section
             .get_mut(*name)
-            .ok_or_else(|| format!("{} not found", names[..=at].join(".")))?;
+            .ok_or_else(|| failed(&names[..=at], "not found"))?;
     }
     Ok(value)
 }
@@ -250,9 +255,7 @@ pub(super) async fn config(core: Arc<Core>, call: Call) -> Result<Reply, Failure
     }
 
     let mut all = configuration(&core, &core.peer_lists.get());
-    let value = lookup(&mut all, &key)
-        .map_err(|cause| Failure::new(format!("failed to get config value: {}", quote(&cause))))?
-        .take();
+    let value = lookup(&mut all, &key)?.take();
     Ok(Reply::one(&json!({"Key": key, "Value": value})))
 }
 
@@ -289,7 +292,7 @@ async fn update(
 
         lists.bootstrap = take::<String>(&mut wanted, "Bootstrap")?
             .iter()
-            .map(|text| parse_multiaddr(text).map_err(Error::Message))
+            .map(|text| parse_multiaddr(text).map_err(Error::message))
             .collect::<Result<_, _>>()?;
         lists.peering = peering_addrs(take(&mut wanted, "Peering.Peers")?)?;
 
@@ -327,7 +330,7 @@ fn peering_addrs(peers: Vec<AddrInfo>) -> Result<Vec<Multiaddr>, Error> {
             all.push(Multiaddr::from(Protocol::P2p(peer)));
         }
         for text in addrs {
-            let addr = parse_multiaddr(&text).map_err(Error::Message)?;
+            let addr = parse_multiaddr(&text).map_err(Error::message)?;
             all.push(addr.with(Protocol::P2p(peer)));
         }
     }

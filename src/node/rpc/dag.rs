@@ -53,12 +53,12 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Reply, Failur
 
     let resolved = source.open(&path::parse_arg(&arg)?).await?;
     let encoded = source.decode(resolved.cid, move |block| {
-        let mut value = ipld::value(&resolved.cid, &block).map_err(read::Error::Message)?;
+        let mut value = ipld::value(&resolved.cid, &block)?;
         if resolved.cid.codec() == ipld::DAG_PB && codec != ipld::DAG_PB {
             ipld::pb::add_absent_fields(&mut value);
         }
         ipld::encode(codec, path::value_at(&value, &resolved.remainder)?)
-            .map_err(read::Error::Message)
+            .map_err(read::Error::Decode)
     });
     let encoded = encoded.await?;
 
@@ -88,7 +88,7 @@ struct Conversion {
 impl Conversion {
     fn apply(self, document: &[u8]) -> Result<Block, Error> {
         let value = decode(self.input, document)?;
-        let data = ipld::encode_block(self.store, &value).map_err(Error::message)?;
+        let data = ipld::encode_block(self.store, &value)?;
         check_size(self.allows_big, data.len())?;
 
         let digest = names::natural_length(self.hash, &data)

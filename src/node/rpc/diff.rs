@@ -134,7 +134,7 @@ impl Comparison {
         if cid.codec() != ipld::DAG_PB {
             return Ok(None);
         }
-        Ok(Some(Node::decode(&block).map_err(Error::message)?.links))
+        Ok(Some(Node::decode(&block)?.links))
     }
 
     /// Queues the changed links, then the removed ones, and then the added ones.

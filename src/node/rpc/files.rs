@@ -186,7 +186,7 @@ fn gzip(
 ) -> impl Stream<Item = Result<Bytes, Failure>> + Send + 'static {
     let state = (pieces, Some(GzEncoder::new(Vec::new(), level)));
     stream::try_unfold(state, |(mut pieces, encoder)| async move {
-        let failed = |cause: std::io::Error| Error::message(cause.to_string());
+        let failed = |cause: std::io::Error| Error::message(cause);
         let Some(mut encoder) = encoder else {
             return Ok(None);
         };
@@ -357,8 +357,7 @@ async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Err
         None => {
             let links = source.decode(cid, move |block| {
                 let mut links = LinkList::new();
-                ipld::check(&cid, &block, &mut |link| links.push(&link, link.tsize))
-                    .map_err(Error::message)?;
+                ipld::check(&cid, &block, &mut |link| links.push(&link, link.tsize))?;
                 if sorts {
                     links.sort_by_name();
                 }

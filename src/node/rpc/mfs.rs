@@ -699,10 +699,7 @@ async fn first_file(mut files: Files) -> Result<Files, Error> {
 /// discarded.
 fn content(files: Files, count: u64) -> impl Stream<Item = Result<Bytes, Error>> {
     stream::try_unfold((files, count), |(mut files, n_left)| async move {
-        let piece = files
-            .read()
-            .await
-            .map_err(|cause| Error::message(cause.to_string()))?;
+        let piece = files.read().await.map_err(Error::message)?;
         Ok(piece.map(|mut piece| {
             piece.truncate(usize::try_from(n_left).unwrap_or(usize::MAX));
             let n_left = n_left - piece.len() as u64;

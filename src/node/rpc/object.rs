@@ -44,7 +44,7 @@ pub(super) async fn add_link(core: Arc<Core>, call: Call) -> Result<Reply, Failu
     let block = source.block(child).await?;
 
     let size = if child.codec() == ipld::DAG_PB {
-        cumulative_size(&Node::decode(&block).map_err(Failure::new)?, block.len())
+        cumulative_size(&Node::decode(&block).map_err(Error::from)?, block.len())
     } else {
         block.len() as u64
     };
@@ -118,7 +118,7 @@ async fn descend(
         let next = match link.map(|link| link.cid) {
             Some(cid) => (cid, read(source, cid).await?),
             None if creates => {
-                let node = Node::decode(EMPTY_DIRECTORY).map_err(Error::message)?;
+                let node = Node::decode(EMPTY_DIRECTORY)?;
                 (empty_directory(), node)
             }
             None => return Err(Error::message(NO_LINK)),

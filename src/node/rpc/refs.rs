@@ -121,7 +121,7 @@ impl Writer {
                     Ok(())
                 }
             };
-            ipld::each_link(&cid, &block, &mut add).map_err(ipld::read::Error::Message)?;
+            ipld::each_link(&cid, &block, &mut add)?;
             Ok(((), links))
         });
 

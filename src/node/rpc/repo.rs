@@ -68,7 +68,7 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let spared = core
         .repo
         .leases()
-        .protect_dags(passed.map_err(Failure::new)?);
+        .protect_dags(passed.map_err(|refusal| Failure::new(refusal.message))?);
 
     let (rows, received) = mpsc::channel(MAX_QUEUED);
     let repo = core.repo.clone();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use cluster_types::api::{self, EntryKind, ErrorKind};
+use cluster_types::api::{self, Code, EntryKind};
 use cluster_types::{AddParams, Format};
 
 use super::{FakeHost, MemoryUpload, add, entry, lines, params, pinned};
@@ -79,9 +79,9 @@ async fn every_root_of_a_car_is_reported_and_pinned() {
     .await;
     let error = api::Error::from(error.unwrap());
     assert_eq!(
-        (error.kind, error.message.as_str()),
+        (error.code, error.message.as_str()),
         (
-            ErrorKind::BadRequest,
+            Code::BadRequest,
             "sharding a CAR file of 2 roots is not supported yet"
         )
     );

@@ -70,13 +70,48 @@ pub(crate) struct Rule {
 }
 
 /// The number of a line, counted from 1, and what is wrong with it.
-pub(crate) type LineError = (usize, String);
+pub(crate) type LineError = (usize, Fault);
+
+/// What is wrong with a line. Its words are quoted as excerpts.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Fault {
+    #[error("{0}")]
+    Syntax(&'static str),
+    #[error("the header is not valid YAML: {0}")]
+    Yaml(String),
+    #[error("the line has more than {MAX_LINE_BYTES} bytes")]
+    TooLong,
+    #[error("invalid rule {0:?}: {1}")]
+    Rule(String, BadPattern),
+    #[error("the rule {0:?} applies literally: {1}")]
+    Literal(String, &'static str),
+    #[error("{0:?} does not apply; write each rule on its own line, or # before a remark")]
+    SecondRule(String),
+    #[error("the rule applies without {0:?}; write a space in a path as %20, or # before a remark")]
+    SpaceInPath(String),
+    #[error("the lists have more than {0} rules")]
+    TooManyRules(u32),
+    #[error("the double hashes use more than {0} hash functions")]
+    TooManyHashFunctions(usize),
+}
+
+/// Why a rule matches nothing, or too much.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum BadPattern {
+    #[error("{0}")]
+    Syntax(&'static str),
+    /// A CID or a hash cannot be parsed.
+    #[error("{0}")]
+    Id(String),
+    #[error("the hash function {0:#x} with {1} bytes is not supported")]
+    HashFunction(u64, u8),
+}
 
 /// Passes each rule of a list to `add`, in order, and each invalid line to `report`. If the header
 /// is invalid, its lines are read as rules too. Performs blocking I/O.
 pub(crate) fn parse(
     list: impl Read,
-    mut add: impl FnMut(Rule) -> Result<(), String>,
+    mut add: impl FnMut(Rule) -> Result<(), Fault>,
     mut report: impl FnMut(LineError),
 ) -> io::Result<()> {
     let mut list = BufReader::new(Utf8Reader::new(list));
@@ -86,7 +121,7 @@ pub(crate) fn parse(
         .read_to_end(&mut start)?;
     let start = start.as_slice();
     if let Err(cause) = check_start(start) {
-        report((1, cause.to_owned()));
+        report((1, Fault::Syntax(cause)));
     }
 
     let (mut number, rest) = skip_header(start).unwrap_or_else(|error| {
@@ -111,15 +146,14 @@ pub(crate) fn parse(
             if !line.ends_with(b"\n") {
                 list.skip_until(b'\n')?;
             }
-            let message = format!("the line has more than {MAX_LINE_BYTES} bytes");
-            report((number, message));
+            report((number, Fault::TooLong));
             continue;
         }
 
         // A carriage return alone also ends a rule or a comment.
         for part in line.split(|byte| *byte == b'\r') {
-            if let Err(message) = parse_line(part, &mut add) {
-                report((number, message));
+            if let Err(fault) = parse_line(part, &mut add) {
+                report((number, fault));
             }
         }
     }
@@ -144,20 +178,20 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
     // A rule with a remark such as `reason: spam` is valid YAML.
     let mut lines = header.split(|byte| b"\r\n".contains(byte));
     if lines.any(|line| line.starts_with(b"/") || looks_like_rule(line.trim_ascii_start())) {
-        return Err((end, RULES_BEFORE_HEADER.to_owned()));
+        return Err((end, Fault::Syntax(RULES_BEFORE_HEADER)));
     }
 
     let fields = serde_norway::from_slice(header).map_err(|cause| {
         (
             cause.location().map_or(1, |at| at.line()).clamp(1, end),
-            format!("the header is not valid YAML: {cause}"),
+            Fault::Yaml(cause.to_string()),
         )
     })?;
 
     let version = match &fields {
         Value::Null => None,
         Value::Mapping(fields) => fields.get("version"),
-        _ => return Err((end, RULES_BEFORE_HEADER.to_owned())),
+        _ => return Err((end, Fault::Syntax(RULES_BEFORE_HEADER))),
     };
 
     if version.is_none_or(|version| version.as_u64() == Some(1) || version.as_str() == Some("1")) {
@@ -169,12 +203,12 @@ fn check_header(header: &[u8], end: usize) -> Result<(), LineError> {
         .position(|line| line.starts_with(b"version"));
     Err((
         line.unwrap_or_default() + 1,
-        "only version 1 of the format is supported".to_owned(),
+        Fault::Syntax("only version 1 of the format is supported"),
     ))
 }
 
 /// Adds the rule of a line, if it has one. As in Kubo, the words after the rule have no effect.
-fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> Result<(), String> {
+fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), Fault>) -> Result<(), Fault> {
     // Lists that were joined have byte-order marks in the middle.
     let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     let mut words = line
@@ -184,13 +218,13 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
         return Ok(());
     };
 
-    let item = str::from_utf8(item).map_err(|_| "the rule is not UTF-8".to_owned())?;
+    let item = str::from_utf8(item).map_err(|_| Fault::Syntax("the rule is not UTF-8"))?;
     let (allows, text) = match item.strip_prefix(['!', '+', '-']) {
         Some(text) => (true, text),
         None => (false, item),
     };
 
-    let invalid = |why| format!("invalid rule {:?}: {why}", excerpt(item));
+    let invalid = |why| Fault::Rule(excerpt(item).into(), why);
     let pattern = parse_pattern(text).map_err(invalid)?;
     let has_path = matches!(&pattern, Pattern::Exact(_, path) if !path.is_empty());
     let has_root = !matches!(
@@ -207,17 +241,13 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
     }
 
     if let Some(why) = likely_mistake(text, has_root) {
-        return Err(format!(
-            "the rule {:?} applies literally: {why}",
-            excerpt(item)
-        ));
+        return Err(Fault::Literal(excerpt(item).into(), why));
     }
 
     let mut remark = words.clone().take_while(|word| !word.starts_with(b"#"));
     if let Some(word) = remark.find(|word| looks_like_rule(word)) {
-        return Err(format!(
-            "{:?} does not apply; write each rule on its own line, or # before a remark",
-            excerpt(&String::from_utf8_lossy(word))
+        return Err(Fault::SecondRule(
+            excerpt(&String::from_utf8_lossy(word)).into(),
         ));
     }
 
@@ -226,9 +256,8 @@ fn parse_line(line: &[u8], add: &mut impl FnMut(Rule) -> Result<(), String>) -> 
         && let Some(word) = words.next()
         && !word.iter().any(|byte| b"#:=".contains(byte))
     {
-        return Err(format!(
-            "the rule applies without {:?}; write a space in a path as %20, or # before a remark",
-            excerpt(&String::from_utf8_lossy(word))
+        return Err(Fault::SpaceInPath(
+            excerpt(&String::from_utf8_lossy(word)).into(),
         ));
     }
 
@@ -246,7 +275,7 @@ fn looks_like_rule(text: &[u8]) -> bool {
     is_hash || text.starts_with(b"/ipfs/") || text.starts_with(b"/ipns/")
 }
 
-fn parse_pattern(text: &str) -> Result<Pattern, String> {
+fn parse_pattern(text: &str) -> Result<Pattern, BadPattern> {
     match text.strip_prefix("//") {
         Some(hash) => parse_hash(hash),
         None => parse_path(text),
@@ -286,7 +315,7 @@ fn seems_to_name_root(path: &str) -> bool {
         || words.any(|word| parse_cid(word).is_ok())
 }
 
-fn parse_hash(text: &str) -> Result<Pattern, String> {
+fn parse_hash(text: &str) -> Result<Pattern, BadPattern> {
     // A real multihash in base 58 has a negligible chance of being 64 hexadecimal digits, so the
     // forms do not overlap.
     let mut digest = [0; 32];
@@ -294,28 +323,26 @@ fn parse_hash(text: &str) -> Result<Pattern, String> {
         return Ok(Pattern::LegacyHash(digest));
     }
 
-    check_id_length(text)?;
+    check_id_length(text).map_err(|cause| BadPattern::Id(cause.to_string()))?;
     let hash = Base::Base58Btc
         .decode(text)
         .ok()
         .and_then(|bytes| Multihash::from_bytes(&bytes).ok());
-    let hash = hash.ok_or("expected a multihash in base 58, or a SHA-256 digest in hexadecimal")?;
+    let hash = hash.ok_or(BadPattern::Syntax(
+        "expected a multihash in base 58, or a SHA-256 digest in hexadecimal",
+    ))?;
 
     let is_usable = hash.code() != ipld::names::IDENTITY
         && hash.size() >= MIN_DIGEST_BYTES
         && ipld::hash::digest(hash.code(), hash.size(), b"").is_some();
     if !is_usable {
-        return Err(format!(
-            "the hash function {:#x} with {} bytes is not supported",
-            hash.code(),
-            hash.size()
-        ));
+        return Err(BadPattern::HashFunction(hash.code(), hash.size()));
     }
 
     Ok(Pattern::DoubleHash(hash))
 }
 
-fn parse_path(text: &str) -> Result<Pattern, String> {
+fn parse_path(text: &str) -> Result<Pattern, BadPattern> {
     let unknown = "a rule starts with /ipfs/, /ipns/, // or the slash of a path";
     let (namespace, rest) = text
         .strip_prefix('/')
@@ -323,16 +350,21 @@ fn parse_path(text: &str) -> Result<Pattern, String> {
         .unwrap_or_default();
     let (root, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (root, path) = match namespace {
-        "ipfs" | "ipld" => (Root::Block(*parse_cid(root)?.hash()), path),
+        "ipfs" | "ipld" => {
+            let cid = parse_cid(root).map_err(|cause| BadPattern::Id(cause.to_string()))?;
+            (Root::Block(*cid.hash()), path)
+        }
         "ipns" => (Root::of_name(root), path),
         _ if text.starts_with('/') || text.ends_with('*') => (Root::Any, text),
-        _ => return Err(unknown.to_owned()),
+        _ => return Err(BadPattern::Syntax(unknown)),
     };
 
     if let Root::Domain(domain) = &root
         && !is_valid_domain(domain)
     {
-        return Err("expected an IPNS key, or a domain in ASCII without wildcards".to_owned());
+        return Err(BadPattern::Syntax(
+            "expected an IPNS key, or a domain in ASCII without wildcards",
+        ));
     }
 
     let (path, is_prefix) = match path.strip_suffix('*') {
@@ -348,12 +380,14 @@ fn parse_path(text: &str) -> Result<Pattern, String> {
     // The last segment of a prefix is the start of a name, as in `/.*`.
     let mut names = segments.iter().rev().skip(usize::from(is_prefix));
     if names.any(|name| matches!(*name, b"." | b"..")) {
-        return Err("a path must not have the segments . and ..".to_owned());
+        return Err(BadPattern::Syntax(
+            "a path must not have the segments . and ..",
+        ));
     }
 
     let path = segments.join(&b'/');
     if root == Root::Any && path.is_empty() {
-        return Err("it would match all content".to_owned());
+        return Err(BadPattern::Syntax("it would match all content"));
     }
 
     Ok(if is_prefix {

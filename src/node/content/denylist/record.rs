@@ -19,6 +19,18 @@ const LIFTED_FILE: &str = "denylists.lifted";
 /// How long a lifted list is reported.
 const REPORTED_SECONDS: u64 = 24 * 3600;
 
+/// Why the node must not start with its lists.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error(
+        "the directory {directory} has lost all its denylists; mount or restore it, or delete \
+         {record} to lift their rules"
+    )]
+    Lost { directory: PathBuf, record: PathBuf },
+    #[error("cannot read {0}: {1}")]
+    Unreadable(PathBuf, io::Error),
+}
+
 /// A list that had rules before a start, and none after it.
 pub(super) struct Lifted {
     path: PathBuf,
@@ -55,7 +67,7 @@ impl Record {
 
     /// Returns the lists that this start or a recent one lifts. Fails if a directory has lost all
     /// its lists, as after a failed mount.
-    pub(super) fn check(&self, snapshot: &Snapshot, lists: &Lists) -> Result<Vec<Lifted>, String> {
+    pub(super) fn check(&self, snapshot: &Snapshot, lists: &Lists) -> Result<Vec<Lifted>, Error> {
         let recorded = self.read(FILE)?;
         let earlier = self.read(LIFTED_FILE)?;
 
@@ -63,12 +75,10 @@ impl Record {
         for (path, found) in snapshot {
             let is_below = |line: &str| self.config_dir.join(line).starts_with(path);
             if matches!(found, Found::EmptyDirectory(_)) && recorded.lines().any(is_below) {
-                return Err(format!(
-                    "the directory {} has lost all its denylists; mount or restore it, or delete \
-                     {} to lift their rules",
-                    path.display(),
-                    self.config_dir.join(FILE).display()
-                ));
+                return Err(Error::Lost {
+                    directory: path.clone(),
+                    record: self.config_dir.join(FILE),
+                });
             }
 
             if !matches!(found, Found::File(_)) {
@@ -110,12 +120,12 @@ impl Record {
         }
     }
 
-    fn read(&self, file: &str) -> Result<String, String> {
+    fn read(&self, file: &str) -> Result<String, Error> {
         let path = self.config_dir.join(file);
         match fs::read_to_string(&path) {
             Ok(text) => Ok(text),
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-            Err(cause) => Err(format!("cannot read {}: {cause}", path.display())),
+            Err(cause) => Err(Error::Unreadable(path, cause)),
         }
     }
 

@@ -14,7 +14,7 @@ use multibase::Base;
 use multihash::Multihash;
 use sha2::{Digest as _, Sha256};
 
-use super::format::{Pattern, Root, Rule};
+use super::format::{Fault, Pattern, Root, Rule};
 
 /// Maximum number of rules in all lists together, which take 400 MB.
 const MAX_RULES: u32 = 20_000_000;
@@ -93,9 +93,9 @@ pub(super) struct Rules {
 }
 
 impl Builder {
-    pub(super) fn add(&mut self, rule: Rule) -> Result<(), String> {
+    pub(super) fn add(&mut self, rule: Rule) -> Result<(), Fault> {
         if self.n_added >= MAX_RULES {
-            return Err(format!("the lists have more than {MAX_RULES} rules"));
+            return Err(Fault::TooManyRules(MAX_RULES));
         }
 
         let rules = &mut self.rules;
@@ -115,9 +115,7 @@ impl Builder {
                 if rules.hash_functions.len() >= MAX_HASH_FUNCTIONS
                     && !rules.hash_functions.contains(&function)
                 {
-                    return Err(format!(
-                        "the double hashes use more than {MAX_HASH_FUNCTIONS} hash functions"
-                    ));
+                    return Err(Fault::TooManyHashFunctions(MAX_HASH_FUNCTIONS));
                 }
                 rules.hash_functions.insert(function);
                 Sha256::new_with_prefix([DOUBLE_HASH]).chain_update(hash.to_bytes())

@@ -132,7 +132,8 @@ fn errors_name_their_line() {
             "more than 2097152 bytes",
         ),
     ] {
-        let (at, message) = load(list).err().unwrap();
+        let (at, fault) = load(list).err().unwrap();
+        let message = fault.to_string();
         assert!(
             at == line && message.contains(expected),
             "{expected}: {at}: {message}"

@@ -165,7 +165,7 @@ impl<'a> Splice<'a> {
             let mut is_trickle = message.kind == Kind::File && message.data.is_empty();
             let mut children = Vec::new();
 
-            let visited = pb::each_link(&block, |link| {
+            pb::each_link(&block, |link| {
                 match (expected.next(), message.block_sizes.get(children.len())) {
                     (Some(child), Some(&size))
                         if size == child.range().end.min(old_size) - child.start
@@ -180,8 +180,7 @@ impl<'a> Splice<'a> {
                     _ => is_trickle = false,
                 }
                 Ok(())
-            });
-            visited.map_err(ipld::read::Error::Message)?;
+            })?;
 
             Ok(if is_trickle && expected.next().is_none() {
                 children

@@ -117,9 +117,8 @@ impl Router {
             return Err(GatewayError::new(StatusCode::REQUEST_TIMEOUT, message));
         };
         let bytes = bytes?;
-        let signed = SignedRecord::read(&name, bytes, SystemTime::now()).map_err(|cause| {
-            GatewayError::new(StatusCode::BAD_REQUEST, format!("invalid record: {cause}"))
-        })?;
+        let signed = SignedRecord::read(&name, bytes, SystemTime::now())
+            .map_err(|cause| GatewayError::bad_request(format!("invalid record: {cause}")))?;
 
         if self.is_cluster_only() && !self.concerns_cluster(&name, &signed).await? {
             let message = "this router accepts a new name only if it points to the router's own \
@@ -137,7 +136,7 @@ impl Router {
         if !names.accept_record(name, signed).await? {
             let message =
                 "a newer record of this name is known; publish with a higher sequence number";
-            return Err(GatewayError::new(StatusCode::BAD_REQUEST, message));
+            return Err(GatewayError::bad_request(message));
         }
 
         if let Some(permit) = permit {
@@ -228,6 +227,6 @@ async fn read_record(body: RequestBody) -> Result<Vec<u8>, GatewayError> {
         } else {
             cause.to_string()
         };
-        GatewayError::new(StatusCode::BAD_REQUEST, message)
+        GatewayError::bad_request(message)
     })
 }

@@ -218,9 +218,13 @@ mod tests {
         );
         let seen = Observation::of(&all[1..], &[all[1].peer].into(), &[entry(&all[1])], false);
         assert!(seen.servers.is_empty() && seen.private_reason.is_none());
+
+        let explanation = seen.explain(DhtState::CutOff, 0);
+        let (problem, remedy) = crate::ConnectivityStatus::split_remedy(&explanation);
+        assert!(problem.contains("outside the cluster"), "{problem}");
         assert!(
-            seen.explain(DhtState::CutOff, 0)
-                .contains("outside the cluster")
+            remedy.starts_with("Check the machine's network"),
+            "{remedy}"
         );
     }
 

@@ -148,9 +148,8 @@ impl SavedServers {
         };
         let path = self.path.clone();
         let written = blocking(move || {
-            let text = serde_json::to_string_pretty(&stored)
-                .map_err(|cause| Error::message(cause.to_string()))?;
-            write_private(&path, &format!("{text}\n")).map_err(Error::Message)
+            let text = serde_json::to_string_pretty(&stored).map_err(Error::message)?;
+            write_private(&path, &format!("{text}\n")).map_err(Error::message)
         });
         let written = written.await;
 

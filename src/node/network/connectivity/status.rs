@@ -34,7 +34,7 @@ pub struct ConnectivityStatus {
     /// Whether the node is connected.
     pub state: DhtState,
     /// Complete sentences that say why the node is private, or why it is cut off and what to do.
-    /// Otherwise empty.
+    /// Otherwise empty. See [`Self::split_remedy`].
     pub explanation: String,
     /// Number of connected servers of the public DHT, without the members' nodes.
     pub n_servers: usize,
@@ -59,6 +59,13 @@ impl ConnectivityStatus {
         } else {
             ""
         }
+    }
+
+    /// Splits an `explanation` or a `router_note` into the problem, without its full stop, and the
+    /// remedy. The status reaches `doctor` as JSON, so both texts must state the problem in one
+    /// sentence, and first.
+    pub fn split_remedy(sentences: &str) -> (&str, &str) {
+        sentences.split_once(". ").unwrap_or((sentences, ""))
     }
 
     /// Returns the number of saved servers.

@@ -97,7 +97,11 @@ pub(crate) struct Searcher {
 impl Searcher {
     /// Creates a searcher. In a private network it never uses HTTP, which would reveal CIDs to
     /// outsiders.
-    pub(crate) fn new(swarm: Swarm, config: &Embedded, is_private: bool) -> Result<Self, String> {
+    pub(crate) fn new(
+        swarm: Swarm,
+        config: &Embedded,
+        is_private: bool,
+    ) -> Result<Self, cluster_config::Error> {
         let has_routers = !config.router_urls()?.is_empty();
         let has_own_routers =
             has_routers && config.delegated_routers != Embedded::default().delegated_routers;
@@ -126,7 +130,10 @@ impl Searcher {
 
     /// Selects the routers for a bootstrap list, which decides what `auto` stands for. Logs the
     /// changes.
-    pub(crate) fn select_routers(&self, bootstrap: &[Multiaddr]) -> Result<(), String> {
+    pub(crate) fn select_routers(
+        &self,
+        bootstrap: &[Multiaddr],
+    ) -> Result<(), cluster_config::Error> {
         if self.is_private {
             return Ok(());
         }
