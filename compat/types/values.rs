@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 
-use crate::go::quote::quote;
 use crate::go::size;
 use crate::go::time::{Duration, DurationError};
 use crate::model::{Metric, PeerId, excerpt, parse_peer_id};

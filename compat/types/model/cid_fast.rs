@@ -164,7 +164,7 @@ mod tests {
                 assert_eq!(parse_general(text.as_bytes()), Ok(cid));
                 let upper = format!("b{}", text[1..].to_uppercase());
                 assert_eq!(
-                    parse(upper.as_bytes()).ok_or_else(String::new),
+                    Ok(parse(upper.as_bytes()).unwrap()),
                     parse_general(upper.as_bytes())
                 );
             }
