@@ -2,7 +2,8 @@
 
 use std::io;
 
-use super::dial::{self, Step};
+use super::dial;
+use super::tls::HandshakeError;
 
 /// A failed HTTP request. `Display` gives the same message as Go.
 #[derive(Debug, thiserror::Error)]
@@ -10,7 +11,7 @@ pub enum Error {
     /// The TLS handshake failed, for example because the certificate is not trusted or the server
     /// does not speak TLS.
     #[error("{0}")]
-    Tls(String),
+    Tls(HandshakeError),
     /// No connection could be established.
     #[error("dial {network}{}{address}: {cause}", if address.is_empty() { "" } else { " " })]
     Dial {
@@ -45,14 +46,16 @@ impl Error {
 impl From<dial::Error> for Error {
     fn from(failure: dial::Error) -> Self {
         let cause = failure.reason();
-        match failure.step {
-            Step::Handshake => Self::Tls(cause),
-            Step::Lookup(_) => Self::Dial {
+        match failure {
+            dial::Error::Handshake(failure) => Self::Tls(failure),
+            dial::Error::Lookup { .. } => Self::Dial {
                 network: "tcp",
                 address: String::new(),
                 cause,
             },
-            Step::Connect(network, address) => Self::Dial {
+            dial::Error::Connect {
+                network, address, ..
+            } => Self::Dial {
                 network,
                 address,
                 cause,

@@ -3,10 +3,10 @@
 //! The connector of `hyper-util` does not serve here. Its errors do not give the address that has
 //! failed, which Go's messages name. It also cannot restrict one name to IPv4 or IPv6.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
-use std::{fmt, io};
 
 use cluster_types::go::system::error_text;
 use futures::StreamExt;
@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::stream::Stream;
-use super::tls;
+use super::tls::{self, HandshakeError};
 
 /// Timeout for a TCP connection, including name resolution and all attempts. (Go:
 /// `net/http.DefaultTransport`)
@@ -41,64 +41,57 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 const KEEPALIVE_PROBES: u32 = 9;
 
 /// A failure to connect. `Display` gives the same message as Go.
-#[derive(Debug)]
-pub struct Error {
-    pub(super) step: Step,
-    cause: io::Error,
-}
-
-/// The step of connecting that failed.
-#[derive(Debug)]
-pub(super) enum Step {
-    /// The DNS lookup of this host name failed.
-    Lookup(String),
-    /// Connecting failed. Holds the network (`tcp` or `unix`) and the address.
-    Connect(&'static str, String),
-    /// The TLS handshake failed.
-    Handshake,
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The DNS lookup of a host name failed.
+    #[error("dial tcp: {}", self.reason())]
+    Lookup { name: String, cause: io::Error },
+    /// Connecting failed. `network` is `tcp` or `unix`, and `address` is empty if there was none.
+    #[error(
+        "dial {network}{}{address}: {}",
+        if address.is_empty() { "" } else { " " },
+        self.reason()
+    )]
+    Connect {
+        network: &'static str,
+        address: String,
+        cause: io::Error,
+    },
+    #[error(transparent)]
+    Handshake(HandshakeError),
 }
 
 impl Error {
     /// Returns the underlying I/O error. A timeout has the kind `TimedOut`.
     pub fn into_cause(self) -> io::Error {
-        self.cause
+        match self {
+            Self::Lookup { cause, .. } | Self::Connect { cause, .. } => cause,
+            Self::Handshake(cause @ HandshakeError::TimedOut) => {
+                io::Error::new(io::ErrorKind::TimedOut, cause)
+            }
+            Self::Handshake(cause) => io::Error::other(cause),
+        }
     }
 
     /// Returns the error message without the `dial NETWORK ADDRESS` prefix.
     #[doc(hidden)]
     pub fn reason(&self) -> String {
-        let is_timeout =
-            self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
-        let cause = if is_timeout {
-            "i/o timeout".to_owned()
-        } else {
-            error_text(&self.cause)
+        // Go words its own deadline differently from the system's `ETIMEDOUT`.
+        let is_deadline = |cause: &io::Error| {
+            cause.kind() == io::ErrorKind::TimedOut && cause.raw_os_error().is_none()
         };
 
-        match &self.step {
-            Step::Lookup(name) => format!("lookup {name}: {cause}"),
-            Step::Connect(..) if is_timeout => cause,
-            Step::Connect(..) => format!("connect: {cause}"),
-            Step::Handshake => self.cause.to_string(),
-        }
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reason = self.reason();
-        match &self.step {
-            Step::Lookup(_) => write!(f, "dial tcp: {reason}"),
-            Step::Connect(network, address) if address.is_empty() => {
-                write!(f, "dial {network}: {reason}")
+        match self {
+            Self::Lookup { name, cause } if is_deadline(cause) => {
+                format!("lookup {name}: i/o timeout")
             }
-            Step::Connect(network, address) => write!(f, "dial {network} {address}: {reason}"),
-            Step::Handshake => f.write_str(&reason),
+            Self::Lookup { name, cause } => format!("lookup {name}: {}", error_text(cause)),
+            Self::Connect { cause, .. } if is_deadline(cause) => "i/o timeout".to_owned(),
+            Self::Connect { cause, .. } => format!("connect: {}", error_text(cause)),
+            Self::Handshake(cause) => cause.to_string(),
         }
     }
 }
-
-impl std::error::Error for Error {}
 
 /// A socket address to dial or listen on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -197,24 +190,18 @@ pub async fn connect(endpoint: &Endpoint) -> Result<Stream, Error> {
         }
         Endpoint::Tls(inner, tls) => {
             let stream = Box::pin(connect(inner)).await?;
-            let cause = match timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(cause)) => io::Error::other(cause),
-                Err(_elapsed) => {
-                    io::Error::new(io::ErrorKind::TimedOut, "net/http: TLS handshake timeout")
-                }
-            };
-            Err(Error {
-                step: Step::Handshake,
-                cause,
-            })
+            let secured = timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await;
+            secured
+                .unwrap_or(Err(HandshakeError::TimedOut))
+                .map_err(Error::Handshake)
         }
     }
 }
 
 fn refused(network: &'static str, address: String, cause: io::Error) -> Error {
-    Error {
-        step: Step::Connect(network, address),
+    Error::Connect {
+        network,
+        address,
         cause,
     }
 }
@@ -246,8 +233,8 @@ async fn lookup(
     wants_v6: Option<bool>,
     deadline: Instant,
 ) -> Result<Vec<SocketAddr>, Error> {
-    let failed = |cause| Error {
-        step: Step::Lookup(name.to_owned()),
+    let failed = |cause| Error::Lookup {
+        name: name.to_owned(),
         cause,
     };
     let no_host = || failed(io::Error::new(io::ErrorKind::NotFound, "no such host"));

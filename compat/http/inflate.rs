@@ -10,6 +10,24 @@ use flate2::write::MultiGzDecoder;
 /// expand data about a thousandfold.
 const STEP_BYTES: usize = 4 * 1024;
 
+/// A truncated or invalid gzip stream. The messages have the form of Go's.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("unexpected EOF")]
+    Truncated,
+    #[error("gzip: {0}")]
+    Invalid(io::Error),
+}
+
+impl From<io::Error> for Error {
+    fn from(cause: io::Error) -> Self {
+        match cause.kind() {
+            io::ErrorKind::UnexpectedEof => Self::Truncated,
+            _ => Self::Invalid(cause),
+        }
+    }
+}
+
 /// A streaming gzip decoder that returns at most a few megabytes at a time.
 #[derive(Debug)]
 pub struct Inflate {
@@ -32,14 +50,13 @@ impl Inflate {
         self.compressed = chunk;
     }
 
-    /// Returns the next decompressed bytes, or an empty buffer if more input is needed. Errors use
-    /// Go's wording.
-    pub fn decode(&mut self) -> Result<Bytes, String> {
+    /// Returns the next decompressed bytes, or an empty buffer if more input is needed.
+    pub fn decode(&mut self) -> Result<Bytes, Error> {
         while self.compressed.has_remaining() {
             let step = self
                 .compressed
                 .split_to(STEP_BYTES.min(self.compressed.len()));
-            self.decoder.write_all(&step).map_err(error_message)?;
+            self.decoder.write_all(&step)?;
             if !self.decoder.get_ref().is_empty() {
                 break;
             }
@@ -49,16 +66,9 @@ impl Inflate {
     }
 
     /// Returns the remaining output at the end of the body. Fails if the gzip stream is truncated.
-    pub fn finish(&mut self) -> Result<Bytes, String> {
-        self.decoder.try_finish().map_err(error_message)?;
+    pub fn finish(&mut self) -> Result<Bytes, Error> {
+        self.decoder.try_finish()?;
         Ok(std::mem::take(self.decoder.get_mut()).into())
-    }
-}
-
-fn error_message(failure: io::Error) -> String {
-    match failure.kind() {
-        io::ErrorKind::UnexpectedEof => "unexpected EOF".into(),
-        _ => format!("gzip: {failure}"),
     }
 }
 
@@ -75,7 +85,7 @@ mod tests {
         encoder.finish().unwrap()
     }
 
-    fn decompress(chunks: &[&[u8]]) -> Result<(Vec<u8>, usize), String> {
+    fn decompress(chunks: &[&[u8]]) -> Result<(Vec<u8>, usize), Error> {
         let mut inflate = Inflate::default();
         let mut output = Vec::new();
         let mut longest = 0;
@@ -129,6 +139,7 @@ mod tests {
         assert!(
             decompress(&[b"plain text, not packed"])
                 .unwrap_err()
+                .to_string()
                 .starts_with("gzip: ")
         );
     }

@@ -5,7 +5,7 @@
 //! parser, builds the directory tree.
 //!
 //! A part without a valid `Content-Disposition`, or a body that ends in the headers of its first
-//! part, is a [`BadRequest`](cluster_types::api::ErrorKind::BadRequest). Other parse errors are
+//! part, is a [`BadRequest`](cluster_types::api::Code::BadRequest). Other parse errors are
 //! internal errors with Go's message.
 
 mod quoted_printable;

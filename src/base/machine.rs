@@ -36,7 +36,7 @@ pub fn usable_memory_bytes() -> Option<u64> {
 }
 
 /// Returns the memory for the responses to the public of a peer with the given `memory_limit`, which
-/// is 0 if there is none. The gateway has this much, and so have the visitors of links.
+/// is 0 if there is none. The gateway has this much, and so have the visitors of shares.
 pub fn public_budget_bytes(memory_limit: u64) -> u64 {
     if memory_limit > 0 {
         return memory_limit / LIMIT_DIVISOR;

@@ -24,16 +24,6 @@ pub enum Error {
     Nested,
 }
 
-/// Conversion for decoders that report their errors as strings.
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Cut => error.to_string(),
-            error => format!("protobuf: {error}"),
-        }
-    }
-}
-
 /// The undecoded value of a protobuf field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Value<'a> {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster_config as config;
+use cluster_types::api;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -47,7 +48,7 @@ impl TokenLimiter {
 
     /// Admits a request of the token `name`, or returns the reason for refusing it. A refused
     /// request is not counted.
-    pub(super) fn admit(&self, name: &str, now: Instant) -> Result<Option<Running>, String> {
+    pub(super) fn admit(&self, name: &str, now: Instant) -> Result<Option<Running>, api::Error> {
         let (max_rate, max_running) = self.limits.of_token(name);
         if max_rate == 0 && max_running == 0 {
             return Ok(None);
@@ -55,6 +56,7 @@ impl TokenLimiter {
 
         let mut table = self.usage.lock();
         if table.len() >= MAX_ENTRIES {
+            // A bucket refills within a second, so forgetting an idle token gives it nothing.
             table
                 .retain(|_, usage| usage.n_running() > 0 || (now - usage.filled_at).as_secs() == 0);
         }
@@ -86,9 +88,11 @@ impl TokenLimiter {
     }
 }
 
-/// Returns the message for a request of the token `name` that exceeds `limit`.
-fn refusal(name: &str, limit: &str) -> String {
-    format!("too many requests: the token {name:?} may {limit} (api.limits); try again in a second")
+/// Returns the error for a request of the token `name` that exceeds `limit`.
+fn refusal(name: &str, limit: &str) -> api::Error {
+    api::Error::too_many_requests(format!(
+        "the token {name:?} may {limit} (api.limits); try again in a second"
+    ))
 }
 
 #[cfg(test)]
@@ -125,7 +129,7 @@ mod tests {
         assert!(
             limiter
                 .admit("a", Instant::now())
-                .is_err_and(|message| message.contains("1 at a time"))
+                .is_err_and(|error| error.message.contains("1 at a time"))
         );
         drop(running);
         assert!(limiter.admit("a", Instant::now()).is_ok());

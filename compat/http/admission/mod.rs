@@ -8,7 +8,7 @@
 //!
 //! - A *principal* is a token, a user, a secret, or the address of an anonymous client. Each
 //!   [`Pool`] is shared fairly among principals.
-//! - The visitors of links are one principal, except in their own pool, which is shared by address.
+//! - The visitors of shares are one principal, except in their own pool, which is shared by address.
 //! - The task of a connection knows its client, so a pool finds the principal without an argument.
 //!   Work in any other task counts as the peer's own, and is never ended.
 //! - Work of a known size waits for a share of that size. An upload's share grows with what it
@@ -27,6 +27,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_config as config;
+use cluster_types::api;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -87,7 +88,7 @@ impl Admission {
         }
     }
 
-    /// Gives the visitors of links this much memory. Without it, they have no limit.
+    /// Gives the visitors of shares this much memory. Without it, they have no limit.
     #[doc(hidden)]
     #[must_use]
     pub fn with_visitors_budget(self, n_bytes: u64) -> Self {
@@ -97,7 +98,7 @@ impl Admission {
         }
     }
 
-    /// Waits until the current request, which is that of a link's visitor at `address`, may hold
+    /// Waits until the current request, which is that of a share's visitor at `address`, may hold
     /// `n_bytes` until its response is complete.
     #[doc(hidden)]
     pub async fn reserve_for_visitor(&self, address: String, n_bytes: u64) {
@@ -111,9 +112,9 @@ impl Admission {
     }
 
     /// Charges the current request to `principal`, and counts it against the limits of `token`.
-    /// Returns the message for the client if the token has exceeded a limit.
+    /// Fails if the token has exceeded a limit.
     #[doc(hidden)]
-    pub fn admit(&self, principal: String, token: Option<&str>) -> Result<Admitted, String> {
+    pub fn admit(&self, principal: String, token: Option<&str>) -> Result<Admitted, api::Error> {
         let running = match token {
             Some(token) => self.tokens.admit(token, Instant::now())?,
             None => None,

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use cluster_types::api::ErrorKind;
+use cluster_types::api::Code;
 use futures::stream;
 use http_body::Frame;
 use http_body_util::StreamBody;
@@ -201,8 +201,8 @@ async fn part_without_valid_disposition_is_a_bad_request() {
         let (entries, error) = read_by("multipart/form-data; boundary=b", body.as_bytes(), 7).await;
         assert!(entries.is_empty());
         assert_eq!(
-            error.map(|error| error.kind),
-            Some(ErrorKind::BadRequest),
+            error.map(|error| error.code),
+            Some(Code::BadRequest),
             "{body}"
         );
     }

@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::Error;
-use super::PLAIN_PORT;
+use super::HandshakeError;
 
 /// A TLS client configuration, which determines how server certificates are verified.
 #[derive(Clone)]
@@ -154,7 +154,7 @@ pub fn error_text(error: &io::Error) -> String {
             )
         }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            format!("http: {PLAIN_PORT}")
+            HandshakeError::PlainPort.to_string()
         }
         rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => {
             "remote error: tls: handshake failure".into()

@@ -15,11 +15,28 @@ use crate::writes_through;
 /// The first bytes of every plain HTTP response.
 const HTTP: &[u8] = b"HTTP/";
 
-/// The error message for a server that speaks neither TLS nor HTTP. (Go: `crypto/tls`)
-const NO_TLS: &str = "tls: first record does not look like a TLS handshake";
+/// A failed TLS handshake of a client. The messages are those of Go's `net/http` and `crypto/tls`.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    /// The port serves plain HTTP.
+    #[error("http: server gave HTTP response to HTTPS client")]
+    PlainPort,
+    /// The server speaks neither TLS nor HTTP.
+    #[error("tls: first record does not look like a TLS handshake")]
+    NotTls,
+    #[error("net/http: TLS handshake timeout")]
+    TimedOut,
+    /// The connection broke, or one side refused the other.
+    #[error("{}", error_text(.0))]
+    Failed(io::Error),
+}
 
-/// Performs a TLS handshake with the server `host`. Errors are Go's messages.
-pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Stream, String> {
+/// Performs a TLS handshake with the server `host`.
+pub(crate) async fn dial(
+    tls: &Client,
+    host: &str,
+    stream: Stream,
+) -> Result<Stream, HandshakeError> {
     let is_http = Arc::new(AtomicBool::new(false));
     let sniffer = HttpSniffer {
         stream,
@@ -30,10 +47,10 @@ pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Str
 
     match tls.connect(host, stream).await {
         Ok(stream) => Ok(Stream::Tls(Box::new(stream))),
-        Err(error) if is_not_tls(&error) && !is_http.load(Ordering::Relaxed) => {
-            Err(NO_TLS.to_owned())
-        }
-        Err(error) => Err(error_text(&error)),
+        Err(error) if !is_not_tls(&error) => Err(HandshakeError::Failed(error)),
+        // rustls does not say what it has received in place of a TLS record.
+        Err(_) if is_http.load(Ordering::Relaxed) => Err(HandshakeError::PlainPort),
+        Err(_) => Err(HandshakeError::NotTls),
     }
 }
 
@@ -85,15 +102,16 @@ mod tests {
         };
         let tls = Client::unchecking().unwrap();
         let (handshake, ()) = tokio::join!(dial(&tls, "localhost", Stream::Unix(here)), server);
-        handshake.unwrap_err()
+        handshake.unwrap_err().to_string()
     }
 
     #[tokio::test]
     async fn handshake_error_distinguishes_http_from_other_protocols() {
         let http = "http: server gave HTTP response to HTTPS client";
+        let other = "tls: first record does not look like a TLS handshake";
         assert_eq!(refusal(b"HTTP/1.0 400 Bad Request\r\n\r\n").await, http);
-        assert_eq!(refusal(b"\x13/multistream/1.0.0\n").await, NO_TLS);
-        assert_eq!(refusal(b"220 mail.example.org ready\r\n").await, NO_TLS);
+        assert_eq!(refusal(b"\x13/multistream/1.0.0\n").await, other);
+        assert_eq!(refusal(b"220 mail.example.org ready\r\n").await, other);
         assert_eq!(refusal(b"").await, "EOF");
     }
 }

@@ -21,11 +21,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The end of the error of a TLS handshake with a port that serves plain HTTP.
-pub const PLAIN_PORT: &str = "server gave HTTP response to HTTPS client";
-
 pub use client::{Client, error_text};
 pub use cluster_config::pem::key_pair;
+use cluster_config::pem::{self, LOAD_ERROR};
+use cluster_types::text::{ReadError, read_file};
+pub use dial::HandshakeError;
 pub(crate) use dial::dial;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::sign::SingleCertAndKey;
@@ -41,9 +41,12 @@ use crate::writes_through;
 /// A failure to set up a TLS server or client.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The certificate or private key file cannot be read or is invalid.
-    #[error("{prefix}: {0}", prefix = cluster_config::pem::LOAD_ERROR)]
-    Keys(String),
+    /// The file of the certificate or the private key cannot be read.
+    #[error("{LOAD_ERROR}: {0}")]
+    File(ReadError),
+    /// The certificate or the private key is invalid.
+    #[error("{LOAD_ERROR}: {0}")]
+    Keys(pem::Error),
     /// rustls rejected the configuration, or the system's root certificates cannot be loaded.
     #[error("tls: {0}")]
     Library(#[from] rustls::Error),
@@ -93,7 +96,7 @@ pub struct Server(Arc<ServerConfig>);
 impl Server {
     /// Loads a certificate chain and its private key from PEM files. Performs blocking I/O.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, Error> {
-        let read = |path| cluster_types::text::read_file(path).map_err(Error::Keys);
+        let read = |path| read_file(path).map_err(Error::File);
         let pair = key_pair(&read(certificate)?, &read(key)?).map_err(Error::Keys)?;
 
         let provider = CryptoProvider {

@@ -30,7 +30,7 @@ use tracing_subscriber::layer::{Context, Filter, Layer as _, SubscriberExt as _}
 use tracing_subscriber::registry::{LookupSpan, Registry};
 use tracing_subscriber::reload;
 
-pub use self::control::Control;
+pub use self::control::{Control, ControlError};
 pub use self::quiet::set_quiet;
 use self::quiet::{ROUTINE, level_of};
 use super::Error;

@@ -27,6 +27,15 @@ pub struct Control {
     lines: broadcast::Sender<Arc<Line>>,
 }
 
+/// A failure to read or change the log's levels.
+#[derive(Debug, thiserror::Error)]
+pub enum ControlError {
+    #[error("unrecognized level: {}", quote(.0))]
+    UnknownLevel(String),
+    #[error(transparent)]
+    Reload(#[from] reload::Error),
+}
+
 /// One log event in the JSON format.
 struct Line {
     facility: String,
@@ -50,7 +59,7 @@ impl Control {
 
     /// Returns the name of a facility's level. A facility without a level of its own has the
     /// default level.
-    pub fn level(&self, facility: &str) -> Result<String, String> {
+    pub fn level(&self, facility: &str) -> Result<String, ControlError> {
         let of_facility = |levels: &Levels| {
             levels
                 .facilities
@@ -58,10 +67,7 @@ impl Control {
                 .copied()
                 .unwrap_or(levels.default)
         };
-        let level = self
-            .levels
-            .with_current(of_facility)
-            .map_err(|cause| cause.to_string())?;
+        let level = self.levels.with_current(of_facility)?;
 
         match level.into_level() {
             Some(level) => Ok(level.as_str().to_ascii_lowercase()),
@@ -70,14 +76,14 @@ impl Control {
     }
 
     /// Sets the level of some facilities.
-    pub fn set_level(&self, facilities: &[&str], level: &str) -> Result<(), String> {
+    pub fn set_level(&self, facilities: &[&str], level: &str) -> Result<(), ControlError> {
         let level = known_level(level)?;
         let changed = facilities
             .iter()
             .map(|facility| ((*facility).to_owned(), level));
         self.levels
             .modify(|levels| levels.facilities.extend(changed))
-            .map_err(|cause| cause.to_string())
+            .map_err(ControlError::Reload)
     }
 
     /// Yields the lines that `facilities` log from now on at `level` or above, as JSON. If the
@@ -86,7 +92,7 @@ impl Control {
         &self,
         facilities: &'static [&'static str],
         level: &str,
-    ) -> Result<BoxStream<'static, Bytes>, String> {
+    ) -> Result<BoxStream<'static, Bytes>, ControlError> {
         let threshold = known_level(level)?;
         let lines = stream::unfold(self.lines.subscribe(), move |mut lines| async move {
             loop {
@@ -138,8 +144,8 @@ pub(super) fn publish(labels: &[(String, String)], metadata: &Metadata<'_>, part
     let _ = control.lines.send(Arc::new(line));
 }
 
-fn known_level(text: &str) -> Result<LevelFilter, String> {
-    parse_level(text).ok_or_else(|| format!("unrecognized level: {}", quote(text)))
+fn known_level(text: &str) -> Result<LevelFilter, ControlError> {
+    parse_level(text).ok_or_else(|| ControlError::UnknownLevel(text.to_owned()))
 }
 
 fn gap_warning(n_lines: u64) -> Bytes {
