@@ -153,7 +153,7 @@ mod tests {
         assert!(!format!("{parsed:?}").contains("hunter2"));
         let mut out = Writer::new("");
         parsed.write(&mut out, false);
-        assert_eq!(parse(&out.finish()), Ok(parsed));
+        assert_eq!(parse(&out.finish()).unwrap(), parsed);
     }
 
     #[test]

@@ -11,8 +11,7 @@ use super::Error;
 /// Reads a configuration file and decodes it from the encoding in which it was saved. Performs
 /// blocking I/O.
 pub fn read_text(path: &Path) -> Result<String, Error> {
-    let bytes = read_file(path).map_err(|cause| Error::Unreadable(cause.into()))?;
-    Ok(text::decode(bytes, &path.display().to_string()))
+    Ok(text::decode(read_file(path)?, &path.display().to_string()))
 }
 
 /// Creates a directory and its missing parents with mode 0700. The error names the directory that

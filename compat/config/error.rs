@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use cluster_types::go::quote::quote_char;
 use cluster_types::go::syntax::SyntaxError;
 use cluster_types::go::system::go_error;
-use cluster_types::text::MAX_FILE_BYTES;
+use cluster_types::text::{MAX_FILE_BYTES, ReadError};
 
 use super::display_source;
 
@@ -22,8 +22,8 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 #[allow(missing_docs, reason = "the messages show what the fields mean")]
 pub enum Error {
     /// A file cannot be read.
-    #[error("{0}")]
-    Unreadable(Cause),
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
     /// The named system call failed on a path.
     #[error("{}", go_error(.0, .1, .2))]
     Unwritable(&'static str, PathBuf, io::Error),

@@ -119,7 +119,7 @@ mod tests {
         let mut tokens = parse(r#"{"ci": {"requests_per_second": 0}}"#).unwrap();
         let mut out = Writer::new("");
         tokens.write(&mut out, false);
-        assert_eq!(parse(&out.finish()).as_ref(), Ok(&tokens));
+        assert_eq!(parse(&out.finish()).unwrap(), tokens);
         let limits = Limits {
             requests_per_second: 5,
             max_concurrent_requests: 2,

@@ -219,7 +219,7 @@ impl Component for Names {
 mod tests {
     use std::path::Path;
 
-    use super::super::{Config, Consensus, Engine, Env};
+    use super::super::{Config, Consensus, Engine, Env, Error};
     use super::source_path;
 
     fn parse(sections: &str, env: &[(&str, &str)]) -> Result<Config, Error> {

@@ -259,11 +259,11 @@ fn lmdb_section_may_accompany_any_datastore() {
             .chosen()
     };
     assert_eq!(
-        chosen(r#""pebble":{},"lmdb":{"folder":"db"}"#),
-        Ok("pebble")
+        chosen(r#""pebble":{},"lmdb":{"folder":"db"}"#).unwrap(),
+        "pebble"
     );
-    assert_eq!(chosen(r#""lmdb":{},"badger":null"#), Ok("lmdb"));
-    assert_eq!(chosen(r#""lmdb":null,"leveldb":{}"#), Ok("leveldb"));
+    assert_eq!(chosen(r#""lmdb":{},"badger":null"#).unwrap(), "lmdb");
+    assert_eq!(chosen(r#""lmdb":null,"leveldb":{}"#).unwrap(), "leveldb");
     for none in ["", r#""pebble":null"#, r#""rocks":{}"#] {
         let reason = chosen(none).unwrap_err().to_string();
         assert!(
