@@ -5,7 +5,7 @@
 //! received a request acts first, and the others follow in the order of their distance to the CID.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +13,14 @@ use cluster_api::Result;
 use cluster_types::{NameVersion, Party, PeerId, PublishedName, VersionClaim, VersionState};
 use custody::Intent;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use peer::jobs::turns::Turns;
+use peer::writes::{Change, Request};
+use peer::{Caller, Peer};
 use placement::{Placement, n_closer};
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::publisher::Publisher;
-use peer::Peer;
-use peer::writes::{Change, Request};
 
 /// How long a version stays pinned after its name has stopped keeping it, so that its readers can
 /// finish.
@@ -46,29 +47,17 @@ enum Action {
 /// Identifies a step by a version's latest claim and by what must happen to the version.
 type Key = (Party, Action);
 
+#[derive(Clone)]
 struct Step {
     version: NameVersion,
     since: Instant,
-    /// `None` while the step is running.
-    due: Option<Instant>,
 }
 
 impl Step {
-    /// Schedules the next check after a run, unless the step has been planned anew meanwhile.
-    fn schedule_retry(&mut self) {
-        if self.due.is_none() {
-            let delay = (self.since.elapsed() / 4).clamp(MIN_DELAY, MAX_DELAY);
-            self.due = Some(Instant::now() + delay);
-        }
+    /// A small version switches within milliseconds, and a long download is not asked about often.
+    fn pause(&self) -> Duration {
+        (self.since.elapsed() / 4).clamp(MIN_DELAY, MAX_DELAY)
     }
-}
-
-/// Returns the waiting step that is due first.
-fn earliest(steps: &BTreeMap<Key, Step>) -> Option<(Instant, Key)> {
-    let waiting = steps
-        .iter()
-        .filter_map(|(key, step)| Some((step.due?, key)));
-    waiting.min().map(|(due, key)| (due, key.clone()))
 }
 
 pub(super) struct Switcher {
@@ -89,31 +78,19 @@ impl Switcher {
     pub(super) async fn run(self) {
         let mut changes = self.publisher.directory.all.subscribe();
         changes.mark_changed();
-        let mut steps = BTreeMap::<Key, Step>::new();
+        let mut turns = Turns::<Key, Step>::default();
         let mut running = FuturesUnordered::new();
 
         loop {
-            let next = if running.len() < MAX_RUNNING {
-                earliest(&steps)
-            } else {
-                None
-            };
-            let due = next.as_ref().map_or_else(Instant::now, |(due, _)| *due);
-
+            let due_at = turns.next_due_at().filter(|_| running.len() < MAX_RUNNING);
             tokio::select! {
+                // A change can make a due step needless, so it is read first.
                 biased;
-                Some(key) = running.next() => {
-                    if let Some(step) = steps.get_mut(&key) {
-                        step.schedule_retry();
-                    }
-                }
-                Ok(()) = changes.changed() => {
-                    steps = self.plan(&changes.borrow_and_update(), steps);
-                }
-                () = sleep_until(due), if next.is_some() => {
-                    if let Some((_, key)) = next && let Some(step) = steps.get_mut(&key) {
-                        step.due = None;
-                        running.push(self.take(key, step.version.clone()));
+                Some(key) = running.next() => turns.postpone(&key, |step, _| step.pause()),
+                Ok(()) = changes.changed() => self.plan(&changes.borrow_and_update(), &mut turns),
+                () = sleep_until(due_at.unwrap_or_else(Instant::now)), if due_at.is_some() => {
+                    if let Some((key, step, _)) = turns.take_due(Instant::now()) {
+                        running.push(self.take(key, step.version));
                     }
                 }
                 else => return,
@@ -121,15 +98,12 @@ impl Switcher {
         }
     }
 
-    /// Returns the steps that the names need. Those that were planned before keep their times.
-    fn plan(
-        &self,
-        names: &BTreeMap<String, PublishedName>,
-        mut before: BTreeMap<Key, Step>,
-    ) -> BTreeMap<Key, Step> {
+    /// Queues the steps that the names need, and drops all others. A step that has succeeded ends
+    /// only here, once the pinset shows its effect.
+    fn plan(&self, names: &BTreeMap<String, PublishedName>, turns: &mut Turns<Key, Step>) {
         let members = self.placement.membership().live_members();
         let now = Instant::now();
-        let mut steps = BTreeMap::new();
+        let mut needed = BTreeSet::new();
 
         let mut own = self.publisher.own.lock();
         for version in names.values().flat_map(|name| &name.versions) {
@@ -144,33 +118,28 @@ impl Switcher {
                 continue;
             }
 
-            let mut step = before.remove(&key).unwrap_or_else(|| {
-                let first = match action {
-                    Action::Activate => TURN,
-                    Action::Release => GRACE,
-                };
-                let delay = first + TURN * n_closer(&version.cid, &self.peer, &members);
-                Step {
-                    version: version.clone(),
-                    since: now,
-                    due: Some(now + delay),
-                }
-            });
+            let first = match action {
+                Action::Activate => TURN,
+                Action::Release => GRACE,
+            };
+            let delay = first + TURN * n_closer(&version.cid, &self.peer, &members);
+            let step = Step {
+                version: version.clone(),
+                since: now,
+            };
+            turns.insert(key.clone(), step, Some(now + delay));
 
             // The peer that has received the request does not wait for its turn.
-            if n_requests > 0
-                && action == Action::Activate
-                && let Some(due) = &mut step.due
-            {
-                *due = now;
+            if n_requests > 0 && action == Action::Activate {
+                turns.hurry(&key);
             }
-            steps.insert(key, step);
+            needed.insert(key);
         }
+        turns.retain(|key| needed.contains(key));
 
         // A claim that another member has already changed never appears.
         let n_stale = own.len().saturating_sub(MAX_RUNNING);
         own.drain(..n_stale);
-        steps
     }
 
     async fn take(&self, key: Key, version: NameVersion) -> Key {
@@ -210,7 +179,7 @@ impl Switcher {
                 ..
             } = version;
             info!(target: "cluster", "releasing version {number} of {name}, which is {cid}");
-            return self.publisher.release(version, "").await;
+            return self.publisher.release(version, &Caller::users()).await;
         }
 
         let later = self.latest_replicated_after(version, &versions).await?;

@@ -3,7 +3,7 @@
 //!
 //! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer
 //! whose id is closest to the CID resolves the conflict first. The other peers try after a delay
-//! that grows with their distance rank.
+//! that grows with their rank. Unlike in `turns`, it shrinks if a closer peer goes offline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,9 +75,8 @@ impl Conflicts {
         // A claim that was hidden may ask for more replicas than the visible write had.
         let after = self.writer.reader.get_local(&cid)?;
         if after.is_some_and(|pin| pin.options.has_marks() && Some(factors(&pin)) != before) {
-            self.writer
-                .apply(Request::new(cid, Party::users(), Change::Refill))
-                .await?;
+            let refill = Request::new(cid, Party::users(), Change::Refill);
+            self.writer.apply(refill).await?;
         }
         Ok(())
     }

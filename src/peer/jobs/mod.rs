@@ -8,6 +8,7 @@
 //! | `guest_garbage` | Collects garbage when that of a guest exceeds her quota. |
 //! | `shard_keeper` | Restores the missing parts of sharded pins, and releases parts without a root. |
 //! | `successors` | Releases a replaced pin once its successor is replicated. |
+//! | `turns` | The queue of steps that members take in turn. |
 
 pub(super) mod conflicts;
 pub(super) mod events;
@@ -15,3 +16,4 @@ pub(super) mod expiry;
 pub(super) mod guest_garbage;
 pub(super) mod shard_keeper;
 pub(super) mod successors;
+pub mod turns;

@@ -7,7 +7,7 @@
 //! Meanwhile, the pinning service and the proxy's `kubo` mode leave the replaced pin out of their
 //! lists.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
+use super::turns::Turns;
 use crate::handles::Handles;
 use crate::writes::{Change, PinWriter, Request};
 
@@ -34,9 +35,6 @@ const IDLE_EVERY: Duration = Duration::from_secs(3600);
 
 /// Maximum number of pins that are read to find out whether they wait for each other.
 const MAX_CIRCLE: usize = 64;
-
-/// When a replaced pin is checked next, and the number of pauses so far.
-type Schedule = HashMap<Cid, (Instant, u32)>;
 
 /// Ends the claims of successors.
 pub(crate) struct Successors {
@@ -62,9 +60,8 @@ impl Successors {
         });
 
         if !handles.config.follower_mode {
-            handles
-                .tasks
-                .spawn_until_stopped("successors", Arc::clone(&this).run());
+            let job = Arc::clone(&this).run();
+            handles.tasks.spawn_until_stopped("successors", job);
         }
         this
     }
@@ -78,11 +75,9 @@ impl Successors {
     /// Records that any member has written a pin. `None` means that many pins may have changed.
     pub(crate) fn on_pinned(&self, pin: Option<&Pin>) {
         let is_waiting = |pin: &Pin| {
-            pin.options
-                .metadata
-                .as_ref()
-                .and_then(|all| all.get(REVIEW_KEY))
-                .is_some_and(|value| value == REVIEW_SUCCESSOR)
+            let metadata = pin.options.metadata.as_ref();
+            let review = metadata.and_then(|all| all.get(REVIEW_KEY));
+            review.is_some_and(|value| value == REVIEW_SUCCESSOR)
         };
         if pin.is_none_or(is_waiting) {
             self.changed.notify_one();
@@ -90,64 +85,58 @@ impl Successors {
     }
 
     async fn run(self: Arc<Self>) {
-        let mut schedule = Schedule::new();
+        let mut turns = Turns::default();
         // A search at startup would compete with the first requests.
         let mut next_at = Instant::now() + CHECK_BACKOFF.max();
 
         loop {
             let _ = timeout_at(next_at, self.changed.notified()).await;
-            let searched = self.search(&mut schedule).await;
-
-            next_at = schedule
-                .values()
-                .map(|(at, _)| *at)
-                .min()
-                .unwrap_or_else(|| Instant::now() + IDLE_EVERY);
-            if let Err(cause) = searched {
-                warn!(target: "cluster", "replaced pins are kept for now: {cause}");
-                next_at = Instant::now() + CHECK_BACKOFF.max();
-            }
-
+            next_at = match self.search(&mut turns).await {
+                Ok(()) => turns.next_due_at().unwrap_or(Instant::now() + IDLE_EVERY),
+                Err(cause) => {
+                    warn!(target: "cluster", "replaced pins are kept for now: {cause}");
+                    Instant::now() + CHECK_BACKOFF.max()
+                }
+            };
             sleep(CHECK_BACKOFF.first()).await;
         }
     }
 
-    /// Checks the replaced pins that are due.
-    async fn search(&self, schedule: &mut Schedule) -> Result<()> {
-        let membership = self.placement.membership();
+    /// Checks the replaced pins that are due. A step says whether this peer has replaced its pin.
+    async fn search(&self, turns: &mut Turns<Cid, bool>) -> Result<()> {
         let now = Instant::now();
-        schedule.extend(self.own.lock().drain(..).map(|cid| (cid, (now, 0))));
-
-        let mut pins = self
-            .writer
-            .reader
-            .with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
-        let mut next = Schedule::new();
-        while let Some(pin) = pins.try_next().await? {
-            let (mut at, mut n_pauses) = schedule.get(&pin.cid).copied().unwrap_or_else(|| {
-                let n_closer = n_closer(&pin.cid, &self.peer, &membership.live_members());
-                let at = now + CHECK_BACKOFF.max() + membership.turn() * n_closer;
-                // A pin that was replaced through another peer gets the longest pause at once.
-                (at, u32::MAX)
-            });
-
-            if at <= now {
-                self.check_claims(&pin).await?;
-                at = Instant::now() + CHECK_BACKOFF.delay(n_pauses);
-                n_pauses = n_pauses.saturating_add(1);
-            }
-            next.insert(pin.cid, (at, n_pauses));
+        for cid in self.own.lock().drain(..) {
+            turns.remove(&cid);
+            turns.insert(cid, true, Some(now));
         }
 
-        *schedule = next;
+        let membership = self.placement.membership();
+        let members = membership.live_members();
+        let reader = &self.writer.reader;
+        let mut pins = reader.with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
+        let mut found = HashSet::new();
+        while let Some(Pin { cid, .. }) = pins.try_next().await? {
+            let wait = membership.turn() * n_closer(&cid, &self.peer, &members);
+            turns.insert(cid, false, Some(now + CHECK_BACKOFF.max() + wait));
+            found.insert(cid);
+        }
+        turns.retain(|cid| found.contains(cid));
+
+        while let Some((cid, is_own, _)) = turns.take_due(now) {
+            let checked = self.check_claims(cid).await;
+            // A pin that was replaced through another peer gets the longest pause at once.
+            let pause = |n_earlier| CHECK_BACKOFF.delay(if is_own { n_earlier } else { u32::MAX });
+            turns.postpone(&cid, |_, n_earlier| pause(n_earlier));
+            checked?;
+        }
         Ok(())
     }
 
-    async fn check_claims(&self, pin: &Pin) -> Result<()> {
-        let (handovers, others): (Vec<Claim>, Vec<Claim>) = pin
-            .claims()
-            .into_iter()
-            .partition(|claim| claim.party.is_handover());
+    async fn check_claims(&self, cid: Cid) -> Result<()> {
+        let pin = self.writer.reader.get_local(&cid)?;
+        let claims = pin.iter().flat_map(Pin::claims);
+        let (handovers, others): (Vec<Claim>, Vec<Claim>) =
+            claims.partition(|claim| claim.party.is_handover());
 
         // A peer that is offline confirms nothing, so it is not worth a write.
         let membership = self.placement.membership();
@@ -155,11 +144,11 @@ impl Successors {
             .iter()
             .any(|peer| membership.is_missing(peer));
         if !handovers.is_empty() && !is_blocked {
-            self.apply(pin.cid, Party::users(), Change::Refill).await?;
+            self.apply(cid, Party::users(), Change::Refill).await?;
         }
 
         for claim in others {
-            self.check(pin.cid, claim.party).await?;
+            self.check(cid, claim.party).await?;
         }
         Ok(())
     }
@@ -170,9 +159,8 @@ impl Successors {
             return Ok(());
         };
 
-        let PinWriter {
-            reader, replicas, ..
-        } = &*self.writer;
+        let reader = &self.writer.reader;
+        let replicas = &self.writer.replicas;
         let change = if let Some(pin) = reader.get_submitted(&successor).await? {
             let has_only_root = pin.max_depth == 0 && pin.claims().iter().any(Claim::is_pending);
             if has_only_root {
