@@ -4,6 +4,7 @@
 //! get only what the repositories hold beyond the files, the guests and the trash.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use cluster_api::{Error, Result};
 use cluster_types::internal::RepoUsage;
@@ -12,13 +13,16 @@ use cluster_types::{
     PinType, SpaceUsage,
 };
 use futures::TryStreamExt as _;
-
 use peer::Peer;
 
+use crate::FileLayer;
+use crate::undo::Undo;
+
 /// Returns what takes the space of the cluster.
-pub(super) async fn of_cluster(peer: &Peer) -> Result<SpaceUsage> {
+pub(super) async fn of_cluster(layer: &FileLayer) -> Result<SpaceUsage> {
+    let peer = &layer.peer;
     let repos = peer.health.repo_usages().await;
-    let mut census = Census::new(peer, &repos).await?;
+    let mut census = Census::new(layer, &repos).await?;
 
     let mut pages = peer.consensus.pinset().pages();
     while let Some(page) = pages.try_next().await.map_err(Error::internal)? {
@@ -29,7 +33,7 @@ pub(super) async fn of_cluster(peer: &Peer) -> Result<SpaceUsage> {
 
     let mut n_trash_bytes = sum(repos.iter().map(|repo| repo.trash_bytes));
     if !peer.ipfs.measures_trash() {
-        n_trash_bytes = n_trash_bytes.max(census.estimate_trash().await?);
+        n_trash_bytes = n_trash_bytes.max(census.estimate_trash(&layer.undo).await?);
     }
 
     let mut usage = SpaceUsage::default();
@@ -49,7 +53,8 @@ pub(super) async fn of_cluster(peer: &Peer) -> Result<SpaceUsage> {
 }
 
 /// Returns what one guest uses, without what she shares with others.
-pub(crate) async fn of_guest(peer: &Peer, party: &Party) -> Result<GuestUsage> {
+pub async fn of_guest(layer: &FileLayer, party: &Party) -> Result<GuestUsage> {
+    let peer = &layer.peer;
     let mut guest = GuestUsage::default();
     party.id().clone_into(&mut guest.name);
     guest.quota_bytes = peer.quotas.limit_of(party);
@@ -58,6 +63,7 @@ pub(crate) async fn of_guest(peer: &Peer, party: &Party) -> Result<GuestUsage> {
         return Ok(guest);
     }
 
+    // Only a guest with a quota has an account, so the claims of any other are added up.
     let mut pins = peer.reader.with_key(format!("{CLAIM_PREFIX}{party}"), None);
     while let Some(pin) = pins.try_next().await? {
         let mut claims = pin.claims().into_iter();
@@ -85,8 +91,9 @@ struct Census<'a> {
 }
 
 impl<'a> Census<'a> {
-    async fn new(peer: &'a Peer, repos: &[RepoUsage]) -> Result<Self> {
-        let names = peer.names.directory.list().await?;
+    async fn new(layer: &'a FileLayer, repos: &[RepoUsage]) -> Result<Self> {
+        let peer = &layer.peer;
+        let names = layer.names.directory.list().await?;
         let current = names.into_iter().filter_map(|name| name.current);
         let tokens = peer.tokens.get().into_iter();
         let active = tokens.flat_map(|tokens| tokens.active_guests());
@@ -105,6 +112,7 @@ impl<'a> Census<'a> {
     }
 
     fn add(&mut self, mut pin: Pin) -> Result<()> {
+        // Parts count with their root.
         if matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) {
             return Ok(());
         }
@@ -162,17 +170,17 @@ impl<'a> Census<'a> {
     }
 
     /// Adds up the removals whose content is still there, for a daemon that does not measure them.
-    async fn estimate_trash(&self) -> Result<u64> {
+    async fn estimate_trash(&self, undo: &Arc<Undo>) -> Result<u64> {
         let mut n_bytes = 0;
-        for log in self.peer.undo.logs().await? {
-            let mut records = self.peer.undo.list(log, None);
+        for log in undo.logs().await? {
+            let mut records = undo.list(log, None);
             while let Some(record) = records.try_next().await? {
                 if self.peer.reader.get_local(&record.pin.cid)?.is_some() {
                     continue;
                 }
 
                 // Such a daemon collects everything at once, so the older removals are gone too.
-                let content = self.peer.undo.look_for_root(&record.pin).await;
+                let content = undo.look_for_root(&record.pin).await;
                 if content != ContentState::Present && self.n_stated_bytes(&record.pin)? > 0 {
                     break;
                 }

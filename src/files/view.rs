@@ -44,11 +44,14 @@ impl View {
             self.peer.successors.on_replaced(cid);
         }
 
-        let acknowledger = &self.peer.writer.acknowledger;
-        acknowledger
-            .wait_for_record(cid, &self.caller.notice)
-            .await?;
+        self.wait_for_record(cid).await?;
         Ok(pin)
+    }
+
+    /// Waits until a second machine has the record of a pin or of its removal.
+    pub(crate) async fn wait_for_record(&self, cid: Cid) -> Result<()> {
+        let acknowledger = &self.peer.writer.acknowledger;
+        acknowledger.wait_for_record(cid, &self.caller.notice).await
     }
 
     /// Returns the log of the removals that the caller can undo.

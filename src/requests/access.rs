@@ -17,10 +17,13 @@ use peer::{Caller, refuse_follower};
 use crate::Cluster;
 
 impl Cluster {
-    /// Returns the same peer, as another caller sees it.
+    /// Returns the same peer, as another caller sees it within the same request.
     fn as_seen_by(&self, caller: Caller) -> Self {
         Self {
-            caller,
+            caller: Caller {
+                notice: self.caller.notice.clone(),
+                ..caller
+            },
             ..self.clone()
         }
     }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use cluster_api::ClusterApi;
+use cluster_api::acknowledgement::Notice;
 use cluster_types::{Multiaddr, PeerId};
 use files::{FileLayer, View};
 use net::rpc::RpcStream;
@@ -33,6 +34,8 @@ pub struct Cluster {
     peer: Arc<Peer>,
     layer: Arc<FileLayer>,
     caller: Caller,
+    /// Whether the notice of `caller` belongs to one request. Otherwise all clones share it.
+    has_own_notice: bool,
 }
 
 impl Cluster {
@@ -47,7 +50,13 @@ impl Cluster {
             peer: Arc::clone(&layer.peer),
             layer,
             caller: Caller::users(),
+            has_own_notice: false,
         }
+    }
+
+    fn report_to(&mut self, notice: Notice) {
+        self.caller.notice = notice;
+        self.has_own_notice = true;
     }
 
     /// Returns the operations on files, on behalf of the same caller.

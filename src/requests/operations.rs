@@ -13,8 +13,7 @@ use cluster_types::{
     GcReport, GlobalPinInfo, HealthReport, Maintenance, MissingPeer, MoveProgress, Orphan, Party,
     PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinsetState, RaftHealth, Scope, Summary, Why,
 };
-use futures::stream;
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use macros::outline_futures;
 use peer::membership::removal::LastBlocks;
 use peer::memory::charging_large_pins;

@@ -5,14 +5,14 @@ use std::sync::{Arc, OnceLock};
 use cluster_api::PublicHosts;
 use cluster_http::admission::Admission;
 use cluster_types::{ClusterSettings, Multiaddr};
+use files::AddressFinder;
 use ipld::read::{BlockSource, NewFilter};
 use members::TrustMonitor;
-
-use crate::Cluster;
-use files::AddressFinder;
 use peer::health::reports::{FaultReporter, StoreReporter};
 use peer::storage_probe::NodeProbe;
 use peer::tokens::Tokens;
+
+use crate::Cluster;
 
 /// The optional parts of a peer.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub struct Parts {
     pub admission: Option<Admission>,
     /// The settings of this peer's configuration that an archive names.
     pub settings: Option<ClusterSettings>,
-    /// Finds the addresses of links.
+    /// Finds the addresses of shares.
     pub share_addresses: Option<AddressFinder>,
     /// Tells which parts of the denylists are not in force.
     pub denylist_fault: Option<FaultReporter>,

@@ -101,6 +101,7 @@ impl ClusterApi for Cluster {
     }
 
     fn acting_for(&self, party: Party) -> Option<Arc<dyn ClusterApi>> {
+        // Otherwise a token that may only add could take on the rights of another party.
         if self.caller.party.is_restricted() {
             return None;
         }
@@ -112,7 +113,7 @@ impl ClusterApi for Cluster {
 
     fn reporting_to(self: Arc<Self>, notice: Notice) -> Arc<dyn ClusterApi> {
         let mut cluster = Arc::unwrap_or_clone(self);
-        cluster.caller.notice = notice;
+        cluster.report_to(notice);
         Arc::new(cluster)
     }
 
@@ -211,7 +212,12 @@ impl ClusterApi for Cluster {
     }
 
     fn add(&self, import: Import, upload: Box<dyn Upload>) -> Items<ImportEvent> {
-        let client = self.caller.client(import.existing, import.local);
+        let mut client = self.caller.client(import.existing, import.local);
+        // An upload reads its notice, and must not warn because of an earlier write.
+        if !self.has_own_notice {
+            client.notice = Notice::default();
+        }
+
         let uploads = &self.peer.uploads;
         uploads.add(import.params, import.options, client, upload)
     }

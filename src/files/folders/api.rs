@@ -1,21 +1,20 @@
-//! The part of a change that the contacted peer does: it stores the content, has the coordinator make
-//! a version, and waits for a second machine.
+//! The part of a change that the contacted peer does: it stores the content, has the coordinator
+//! make a version, and waits for a second machine.
 
-use cluster_api::acknowledgement::Notice;
 use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, Result};
 use cluster_types::{
     ChangedFolder, Cid, FileQuery, FolderChange, FolderRequest, Format, MAX_KEEP, NameMatch,
     PartyKind, PeerId, Pin, PinMode, PinOptions, PinQuery, check_published_name,
 };
 use folders::{Folder, FolderPath, Host as _, Placement, Request, check_changes};
+use peer::acknowledgement::{Brought, Content, Write};
+use peer::refuse_follower;
+use peer::uploads::add::Staged;
 use state::consensus::operation;
 
 use super::coordinator::Outcome;
 use super::copies::Copies;
 use crate::View;
-use peer::acknowledgement::{Brought, Content, Write};
-use peer::refuse_follower;
-use peer::uploads::add::Staged;
 
 /// Number of pins that are examined for each way in which they can have a name.
 const MAX_NAMESAKES: usize = 100;
@@ -38,6 +37,8 @@ impl View {
         let earlier = folder.latest().map(|latest| &latest.placement);
         let placement = self.place(earlier, &wanted.options).await?;
 
+        // All content is stored before the coordinator is asked, so a slow upload does not hold up
+        // the other changes of the folder.
         let mut copies = Copies::store(&folders.host, linked_cids(&wanted), &placement).await?;
         let mut staged = match upload {
             Some(upload) => Some(self.stage_upload(upload, &placement).await?),
@@ -80,6 +81,8 @@ impl View {
 
     /// Reads a folder. If it does not exist, checks that these changes may create it.
     async fn folder_to_change(&self, name: &str, changes: &[FolderChange]) -> Result<Folder> {
+        // The local pinset is enough to show that a folder exists. Only its absence is worth
+        // catching up with the other members.
         if let Ok(pins) = self.layer.names.directory.folder_pins(name).await {
             let folder = Folder::of(name, &pins);
             if folder.exists() {
@@ -127,6 +130,7 @@ impl View {
             .items;
         namesakes.extend(reader.find_files(by_file).await?.items);
         if let Some(Pin { cid, .. }) = namesakes.iter().find(|pin| has_owner(pin)) {
+            // A token for publishing cannot list pins, so it does not learn the CID.
             if self.caller.party.is_restricted() {
                 return Err(Error::bad_request(format!("a pin has the name {name}")));
             }
@@ -154,6 +158,7 @@ impl View {
         let is_drained = |peer: &PeerId| self.peer.placement.peers().is_drained(peer);
         match earlier.filter(|_| !has_placement(wanted)) {
             Some(earlier) if earlier.peers.iter().any(is_drained) => {
+                // If no other peer has room, the change still succeeds where the folder is.
                 let moved = self.allocate(Some(earlier), wanted).await;
                 Ok(moved.unwrap_or_else(|_| earlier.clone()))
             }
@@ -223,7 +228,7 @@ impl View {
         let acknowledger = &self.peer.writer.acknowledger;
         let Some(pin) = self.peer.reader.get_local(&cid)? else {
             // Either later versions have replaced it, or this peer has just been cut off.
-            acknowledger.report_unconfirmed();
+            acknowledger.report_unconfirmed(&self.caller.notice);
             return Ok(());
         };
 
@@ -232,6 +237,8 @@ impl View {
             .iter()
             .filter_map(|id| id.parse().ok())
             .collect();
+        // A holder needs both the new directories and the upload. Linked content was not sent, so
+        // no peer is known to have it.
         holders.retain(|peer| staged.is_none_or(|staged| staged.holders.contains(peer)));
         let mut receivers = staged.map_or_else(Vec::new, |staged| staged.receivers.clone());
         if !linked_cids(wanted).is_empty() {

@@ -10,20 +10,20 @@ use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, Party, Pin, PinOptions};
 use folders::{Host as _, Need, Placement};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use peer::writes::{Change, Request, UPLOAD_LIFETIME};
 use state::consensus::operation;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::host::ClusterHost;
-use peer::writes::{Change, Request, UPLOAD_LIFETIME};
 
 const MAX_CONCURRENT: usize = 16;
 
 /// The pauses between the checks of the version that has taken the content.
 const CHECK_BACKOFF: Policy = Policy::new(Duration::from_millis(50), Duration::from_secs(30));
 
-/// The claims that keep the content of some CIDs for one request. They end when this is dropped, and
-/// expire if the peer crashes.
+/// The claims that keep the content of some CIDs for one request. They end when this is dropped,
+/// and expire if the peer crashes.
 pub(super) struct Copies {
     host: Arc<ClusterHost>,
     party: Party,
@@ -39,6 +39,7 @@ impl Copies {
         cids: Vec<Cid>,
         placement: &Placement,
     ) -> Result<Self> {
+        // This exists before the first claim, so that a failure or a cancellation ends them all.
         let copies = Self {
             host: Arc::clone(host),
             party: Party::upload(rand::random()),

@@ -51,12 +51,7 @@ impl View {
     }
 
     async fn describe(&self, found: Found) -> Result<PathVersion> {
-        let entry = match self
-            .peer
-            .content
-            .stat(self.caller.reading(), &found.source)
-            .await
-        {
+        let entry = match self.peer.content.stat(&self.caller, &found.source).await {
             // The content is denied or out of reach, as in the list of a directory.
             Err(cause) if cause.is_not_found() => {
                 ContentEntry::new(b"", found.cid, FileKind::Unknown, 0)
@@ -97,6 +92,7 @@ impl View {
             recursive: is_recursive,
             expect: String::new(),
         }]);
+        // A path that was removed earlier is still in the history, and is purged from that.
         let changed = match self.apply_changes(name, removal, None).await {
             Err(cause) if cause.is_not_found() => {
                 self.latest_if_in_history(name, &path).await?.ok_or(cause)?
@@ -118,7 +114,7 @@ impl View {
         Ok(changed)
     }
 
-    /// Returns the latest version of a folder if an earlier one has a path, and ends the links to
+    /// Returns the latest version of a folder if an earlier one has a path, and ends the shares of
     /// that.
     async fn latest_if_in_history(
         &self,

@@ -13,10 +13,6 @@ use ipld::edit::SizeCache;
 use ipld::read::BlockSource;
 use macros::outline_futures;
 use members::{PinsetSync, PinsetUse};
-use placement::Placement;
-use state::consensus::operation;
-
-use crate::names::publisher::Publisher;
 use peer::Peer;
 use peer::ipfs::daemons::Daemons;
 use peer::ipfs::holders::{Fetchable, Holders};
@@ -24,6 +20,10 @@ use peer::membership::members::MemberClient;
 use peer::pins::allocate::PinAllocator;
 use peer::uploads::add::Uploads;
 use peer::writes::{Change, PinWriter, Request, Source};
+use placement::Placement;
+use state::consensus::operation;
+
+use crate::names::publisher::Publisher;
 
 /// Number of bytes of its ID by which a peer is known in version vectors.
 const WRITER_BYTES: usize = 4;
@@ -47,27 +47,19 @@ pub(crate) struct ClusterHost {
 }
 
 impl ClusterHost {
-    pub(crate) fn new(
-        peer: &Peer,
-        members: &Arc<MemberClient>,
-        daemons: &Arc<Daemons>,
-        allocator: &Arc<PinAllocator>,
-        writer: &Arc<PinWriter>,
-        publisher: &Arc<Publisher>,
-        uploads: &Arc<Uploads>,
-    ) -> Self {
+    pub(crate) fn new(peer: &Peer, publisher: &Arc<Publisher>) -> Self {
         Self {
             peer: peer.id,
             is_raft: peer.consensus.kind() == "raft",
             placement: peer.placement.clone(),
             sync: Arc::clone(&peer.sync),
             tasks: peer.tasks.clone(),
-            members: Arc::clone(members),
-            daemons: Arc::clone(daemons),
-            allocator: Arc::clone(allocator),
-            writer: Arc::clone(writer),
+            members: Arc::clone(&peer.members),
+            daemons: Arc::clone(&peer.daemons),
+            allocator: Arc::clone(&peer.allocator),
+            writer: Arc::clone(&peer.writer),
             publisher: Arc::clone(publisher),
-            uploads: Arc::clone(uploads),
+            uploads: Arc::clone(&peer.uploads),
             sizes: SizeCache::default(),
         }
     }
@@ -230,6 +222,7 @@ impl Host for ClusterHost {
             None => operation(self.publisher.change(request)).await,
         };
 
+        // A write that has failed may still take effect, so its blocks stay protected either way.
         staged.submitted();
         written.map(|()| staged.holders)
     }
@@ -241,6 +234,7 @@ impl Host for ClusterHost {
     }
 
     async fn release(&self, cid: Cid, parties: Vec<Party>) -> Result<()> {
+        // Claims that are given up first do not land in the trash.
         for change in [Change::GiveUp(parties.clone()), Change::EndClaims(parties)] {
             let request = Request::new(cid, Party::users(), change);
             operation(self.publisher.change(request)).await?;

@@ -27,6 +27,7 @@ const RETRY: Policy = Policy::new(Duration::from_secs(1), Duration::from_secs(60
 /// Interval at which a folder without changes is thinned, because its versions age.
 const IDLE_EVERY: Duration = Duration::from_secs(600);
 
+/// Maximum number of folders that are tended at a time.
 const MAX_CONCURRENT: usize = 4;
 
 /// The stamps and the states of a folder's versions.
@@ -149,6 +150,7 @@ impl Keeper {
     }
 
     async fn tend(&self, name: &str) -> Result<Progress> {
+        // A merge that fails does not stop the thinning, so its error is returned last.
         let merged = self.coordinators.queue.converge(name).await;
         let thinned = self.host.job(name).thin().await.map_err(Error::from)?;
         Ok(if merged? == Progress::Done {

@@ -18,22 +18,23 @@ mod queue;
 use std::sync::Arc;
 
 use cluster_types::{Lineage, Pin, parse_cid};
+use peer::Peer;
 
-pub(crate) use self::coordinator::Coordinators;
+use self::coordinator::Coordinators;
 pub(crate) use self::host::ClusterHost;
 use self::queue::Queue;
-use peer::Peer;
 
 /// The folders of a peer.
 pub(crate) struct Folders {
     host: Arc<ClusterHost>,
-    pub(crate) coordinators: Arc<Coordinators>,
+    coordinators: Arc<Coordinators>,
 }
 
 impl Folders {
     pub(crate) fn start(peer: &Peer, host: ClusterHost) -> Self {
         let host = Arc::new(host);
         let coordinators = Coordinators::new(&host, Queue::new(&host, &peer.tasks));
+        coordinators.serve(&peer.calls);
 
         if !peer.config.follower_mode {
             let keeper = keeper::Keeper::new(&host, &coordinators);

@@ -73,6 +73,8 @@ impl Queue {
             let mut clients = Vec::new();
             for work in batch {
                 match work {
+                    // Its client has gone, and so has the protection of the content that it has
+                    // staged.
                     Work::Apply(_, client) if client.is_closed() => {}
                     Work::Apply(request, client) => {
                         requests.push(*request);
@@ -98,6 +100,8 @@ impl Queue {
     fn take(&self, name: &str) -> Option<Vec<Work>> {
         let mut waiting = self.waiting.lock();
         let queue = waiting.get_mut(name)?;
+        // The entry goes under the same lock that finds it empty, or a request could be queued
+        // without a worker.
         if queue.is_empty() {
             waiting.remove(name);
             return None;

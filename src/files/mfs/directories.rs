@@ -9,9 +9,8 @@ use cluster_types::{Cid, ContentState, parse_cid};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ipld::adder::{DirectoryEntry, directory_of};
-use serde::Deserialize;
-
 use peer::ipfs::daemons::{Daemons, daemon_error};
+use serde::Deserialize;
 
 /// Maximum depth at which an incomplete directory is searched for complete entries.
 const MAX_DEPTH: usize = 32;

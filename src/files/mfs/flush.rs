@@ -6,16 +6,17 @@
 use std::time::Duration;
 
 use cluster_api::Result;
+use cluster_api::acknowledgement::Notice;
 use cluster_types::{Cid, Party, Pin};
 use parking_lot::Mutex;
+use peer::acknowledgement::{Brought, Content, Write};
+use peer::writes::Change;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::MfsReplicator;
 use super::order::ordinal_of;
-use peer::acknowledgement::{Brought, Content, Write};
-use peer::writes::Change;
 
 /// For this long after its start, a peer may lack the metrics with which it allocates a root.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -96,21 +97,24 @@ impl Flushes {
 
 impl MfsReplicator {
     /// Waits until the blocks of the current root are on disk, and on a second machine.
-    pub(crate) async fn acknowledge_flush(&self) {
-        let (synced, ()) = tokio::join!(self.ipfs.sync_blocks(), self.wait_for_second_machine());
+    pub(crate) async fn acknowledge_flush(&self, notice: &Notice) {
+        let replicated = self.wait_for_second_machine(notice);
+        let (synced, ()) = tokio::join!(self.ipfs.sync_blocks(), replicated);
         if let Err(cause) = synced {
             warn!(target: "cluster", "the flushed MFS root may not be on disk: {cause}");
-            self.writer.acknowledger.report_unconfirmed();
+            self.writer.acknowledger.report_unconfirmed(notice);
         }
     }
 
     /// Waits until a second machine has the current root, if writes wait for one.
-    async fn wait_for_second_machine(&self) {
+    async fn wait_for_second_machine(&self, notice: &Notice) {
         let acknowledger = &self.writer.acknowledger;
         if !acknowledger.requires_second_machine() || !self.is_started() {
             return;
         }
 
+        // A round that has begun by now may have read the root before this command wrote it. Any
+        // later round covers the command, whoever runs it.
         let n_before = self.flushes.state.lock().n_begun;
         if !acknowledger.has_other_member().await {
             return;
@@ -122,7 +126,7 @@ impl MfsReplicator {
             is_confirmed = self.run_round().await;
         }
         if !is_confirmed {
-            acknowledger.report_unconfirmed();
+            acknowledger.report_unconfirmed(notice);
         }
     }
 
@@ -144,6 +148,7 @@ impl MfsReplicator {
             false
         });
         self.flushes.state.lock().last_outcome = (number, is_confirmed);
+        // A round leaves most releases to the next synchronisation.
         self.written.notify_one();
         is_confirmed
     }
@@ -155,6 +160,8 @@ impl MfsReplicator {
             drop(turn);
             return Ok(self.confirm_removal().await);
         };
+        // The wait for the second machine must not hold up the synchronisations. The mark is set
+        // first, so that none of them releases this root.
         let _awaited = self.flushes.await_root(pin.cid);
         drop(turn);
 

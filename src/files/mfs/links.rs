@@ -13,11 +13,11 @@ use cluster_api::{DaemonResponse, Result};
 use cluster_types::{Cid, ContentState, Pin, PinOptions, PinType};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use peer::writes::{Change, Source};
 use tokio::time::timeout;
 use tracing::warn;
 
 use super::MfsReplicator;
-use peer::writes::{Change, Source};
 
 /// How long a link waits for each of its lookups. Without a result, the content is claimed.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

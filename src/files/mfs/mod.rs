@@ -27,6 +27,9 @@ use cluster_types::{CLAIM_PREFIX, Cid, Party, PartyKind, PeerId, Pin, PinOptions
 use custody::Intent;
 use futures::TryStreamExt as _;
 use parking_lot::Mutex;
+use peer::Peer;
+use peer::ipfs::daemons::Daemons;
+use peer::writes::{Change, PinWriter, Request, Source};
 use placement::{Placement, read_mfs_root};
 use store::{Kv, Table, meta};
 use tokio::sync::{Notify, Semaphore};
@@ -39,9 +42,6 @@ use self::flush::Flushes;
 use self::history::History;
 use self::order::{ORDINAL_KEY, ordinal_after, ordinal_of};
 use self::rollback::Rival;
-use peer::Peer;
-use peer::ipfs::daemons::Daemons;
-use peer::writes::{Change, PinWriter, Request, Source};
 
 /// The root is pinned once there has been no write for this long, but at the latest after
 /// [`MAX_DEBOUNCE`].
@@ -157,23 +157,18 @@ impl Progress {
 }
 
 impl MfsReplicator {
-    pub(crate) fn new(
-        peer: &Peer,
-        db: Arc<dyn Kv>,
-        daemons: &Arc<Daemons>,
-        writer: &Arc<PinWriter>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(peer: &Peer) -> Arc<Self> {
         Arc::new(Self {
             peer: peer.id,
             config: Arc::clone(&peer.config),
-            db,
+            db: peer.db.clone(),
             ipfs: peer.ipfs.clone(),
             placement: peer.placement.clone(),
             tracker: peer.tracker.clone(),
             tasks: peer.tasks.clone(),
             connect_daemons: Arc::clone(&peer.connect_daemons),
-            daemons: Arc::clone(daemons),
-            writer: Arc::clone(writer),
+            daemons: Arc::clone(&peer.daemons),
+            writer: Arc::clone(&peer.writer),
             new_incarnation: rand::random(),
             is_started: AtomicBool::new(false),
             has_writes: AtomicBool::new(false),
@@ -284,6 +279,7 @@ impl MfsReplicator {
         self.placement.set_has_mfs(true).await;
 
         match write {
+            // The first write since the last reading has been checked, and explains any change.
             MfsWrite::Starting if self.has_writes.load(Ordering::SeqCst) => {}
             MfsWrite::Starting => {
                 if let Err(cause) = self.prepare_write().await {
@@ -406,6 +402,7 @@ impl MfsReplicator {
         if synced.is_ok() {
             self.progress.lock().fault.clear();
         } else if has_writes {
+            // The daemon has responded, so these writes still explain its root at the next attempt.
             self.has_writes.store(true, Ordering::SeqCst);
         }
         synced
@@ -526,6 +523,8 @@ impl MfsReplicator {
         if let Some(root) = root {
             history.add(root);
         }
+        // The history is saved before the root is pinned. After a crash, a pinned root that it
+        // lacks would count as a rival, and would never be released.
         if stored.as_ref() != Some(&history) {
             self.save(&history).await?;
         }
@@ -570,6 +569,7 @@ impl MfsReplicator {
         if let Some(pin) = &pending {
             kept.extend(self.roots_to_keep(&older, fallback, history).await);
             if let Some((pruned, gaps)) = self.prune(pin, fallback).await? {
+                // Only a root in the history is ever released, so it is saved before it is pinned.
                 history.add(pruned);
                 self.save(history).await?;
 
@@ -773,10 +773,8 @@ impl MfsReplicator {
         let written = base::task::spawn_blocking(move || {
             store::kv::write(&*db, |t| t.put(Table::Meta, key, &value))
         });
-        written
-            .await
-            .map_err(Error::internal)?
-            .map_err(|cause: store::Error| Error::internal(cause))
+        let written: Result<(), store::Error> = written.await.map_err(Error::internal)?;
+        written.map_err(Error::internal)
     }
 
     fn history(&self) -> Result<Option<History>> {

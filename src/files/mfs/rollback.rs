@@ -1,7 +1,8 @@
 //! Finds and brings back the files that MFS has lost in a return to an older disk image.
 //!
 //! They are in the *rival*: the newest pinned root of this MFS from which the current root is not
-//! known to descend. A rival is not restored by itself, because the return may have been deliberate.
+//! known to descend. A rival is not restored by itself, because the return may have been
+//! deliberate.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use cluster_api::{Error, Result};
 use cluster_types::go::query::escape;
 use cluster_types::{Cid, parse_cid};
+use peer::ipfs::daemons::daemon_error;
 use placement::read_mfs_root;
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
@@ -16,7 +18,6 @@ use tracing::warn;
 
 use super::MfsReplicator;
 use super::directories::{is_directory, list};
-use peer::ipfs::daemons::daemon_error;
 
 /// How long the comparison with a rival may take before the rival is reported anyway.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,25 +1,20 @@
 //! Implements `NameApi` for [`View`].
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, NameApi, Publication, Result};
-use cluster_types::go::time::Duration;
 use cluster_types::{
-    ChangedFolder, Cid, CreatedToken, FolderMoment, FolderRequest, Format, NameVersion,
-    PathVersion, PublishedName, RemovedPath, Scope, TokenRequest, check_publishable_names,
-    check_published_name, check_token_name,
+    ChangedFolder, Cid, FolderMoment, FolderRequest, Format, NameVersion, PathVersion,
+    PublishedName, RemovedPath, check_published_name,
 };
 use futures::{TryStreamExt as _, future};
 use macros::outline_futures;
+use peer::uploads::add::Client;
+use peer::writes::Request;
 use state::consensus::operation;
 
 use super::draft::{Draft, refuse};
 use super::publisher::unknown_name;
 use crate::View;
-use peer::refuse_follower;
-use peer::uploads::add::Client;
-use peer::writes::Request;
 
 impl View {
     /// Adds what only this peer knows about a name.
@@ -29,7 +24,8 @@ impl View {
     }
 
     /// Refuses a caller that may not change a name. The claims of a version are not the caller's
-    /// own, so the write path cannot do that.
+    /// own, so the write path cannot do that. `None` stands for a change that loses versions, which
+    /// no token for publishing may make.
     fn check_publisher(&self, name: Option<&str>) -> Result<()> {
         let is_listed = self
             .caller
@@ -112,21 +108,13 @@ impl NameApi for View {
                 Box::pin(self.check_publishers_source(&pin.cid)).await?;
 
                 let draft = Draft::begin(publisher, name, keep, &pin.options).await?;
+                // Content that is pinned already stays on its peers.
                 if self.peer.reader.get_local(&pin.cid)?.is_none() {
                     draft.prefer_holders(&mut pin.options);
                 }
                 let request = Request::claim(self.caller.party.clone(), *pin, Existing::Replace);
-                let pin = draft
-                    .claim(Request {
-                        author: self.caller.author(),
-                        ..request
-                    })
-                    .await?;
-                self.peer
-                    .writer
-                    .acknowledger
-                    .wait_for_record(pin.cid)
-                    .await?;
+                let pin = draft.claim(self.caller.sign(request)).await?;
+                self.wait_for_record(pin.cid).await?;
                 draft
             }
             Publication::Upload(mut params, options, upload) => {
@@ -170,18 +158,9 @@ impl NameApi for View {
 
     async fn rollback(&self, name: &str, version: Option<&str>) -> Result<NameVersion> {
         self.check_publisher(Some(name))?;
-        let version = operation(
-            self.layer
-                .names
-                .rollback(name, version, self.caller.author()),
-        )
-        .await?;
 
-        self.peer
-            .writer
-            .acknowledger
-            .wait_for_record(version.cid)
-            .await?;
+        let version = operation(self.layer.names.rollback(name, version, &self.caller)).await?;
+        self.wait_for_record(version.cid).await?;
         Ok(version)
     }
 
@@ -198,17 +177,12 @@ impl NameApi for View {
 
         // MFS may link to the content, so its recent writes are replicated first.
         Box::pin(self.layer.mfs.before_unpin()).await;
-        let removed = self
-            .layer
-            .names
-            .remove(name, version, &self.caller.author())
-            .await?;
+        let removed = self.layer.names.remove(name, version, &self.caller).await?;
         Box::pin(self.layer.shares.on_removed(name, &removed)).await?;
 
-        let acknowledger = &self.peer.writer.acknowledger;
         let waits = removed
             .iter()
-            .map(|version| acknowledger.wait_for_record(version.cid));
+            .map(|version| self.wait_for_record(version.cid));
         future::try_join_all(waits).await?;
         Ok(removed)
     }
@@ -244,28 +218,5 @@ impl NameApi for View {
     ) -> Result<ChangedFolder> {
         self.check_publisher(None)?;
         Box::pin(self.purge(name, path, is_recursive)).await
-    }
-
-    async fn create_publish_token(
-        &self,
-        token_name: &str,
-        names: &[String],
-        expire_in: Option<Duration>,
-        creator: &str,
-    ) -> Result<CreatedToken> {
-        refuse_follower(&self.peer.config)?;
-        check_token_name(token_name)
-            .and(check_publishable_names(names))
-            .map_err(Error::bad_request)?;
-
-        let request = TokenRequest {
-            name: token_name.to_owned(),
-            scope: Scope::Read,
-            expire_in,
-        };
-        self.peer
-            .token_registry()?
-            .create_limited(request, names, creator)
-            .await
     }
 }

@@ -14,13 +14,12 @@ use cluster_types::{
 use futures::TryStreamExt as _;
 use members::{PinsetSync, PinsetUse};
 use parking_lot::Mutex;
+use peer::Peer;
 use state::Pinset;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tracing::warn;
-
-use peer::Peer;
 
 /// Changes within this time are announced together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -183,6 +182,7 @@ impl NameDirectory {
             return Ok(pins);
         }
 
+        // The index is still being built.
         self.scan().await?;
         let is_wanted = |names: &BTreeSet<String>| name.is_none_or(|name| names.contains(name));
         let cids: Vec<Cid> = self
@@ -208,6 +208,7 @@ impl NameDirectory {
     async fn scan(&self) -> Result<()> {
         let mut n_scanned_gaps = self.n_scanned_gaps.lock().await;
         let n_gaps = self.n_gaps.load(Ordering::Relaxed);
+        // The count was read before the scan, so a bulk load during it causes another.
         if *n_scanned_gaps == n_gaps {
             return Ok(());
         }
@@ -232,6 +233,7 @@ impl NameDirectory {
         loop {
             let n_gaps = self.n_gaps.load(Ordering::Relaxed);
             if let Err(cause) = self.announce(n_gaps != n_announced_gaps).await {
+                // The failed attempt has taken the dirty names, so the next one reads all.
                 warn!(target: "cluster", "cannot read the published names: {cause}");
                 n_announced_gaps = 0;
                 sleep(RETRY_DELAY).await;
@@ -284,6 +286,7 @@ impl NameDirectory {
 
     /// Applies changes to both channels. `None` means that the name is gone.
     fn publish(&self, changes: BTreeMap<String, Option<PublishedName>>) {
+        // The gateway and IPNS are woken only by a switch, not by each pending version.
         self.current.send_if_modified(|known| {
             let mut is_modified = known.is_none();
             let known = Arc::make_mut(known.get_or_insert_default());

@@ -7,12 +7,12 @@ use cluster_types::{
     DEFAULT_KEEP, Lineage, MAX_KEEP, NameVersion, PeerId, Pin, PinMode, PinOptions, PublishedName,
     VersionClaim,
 };
-use state::consensus::operation;
-
-use super::publisher::Publisher;
 use futures::future::BoxFuture;
 use peer::uploads::add::Claimant;
 use peer::writes::{Change, Request};
+use state::consensus::operation;
+
+use super::publisher::Publisher;
 
 /// Maximum number of names. Each peer keeps all versions in memory.
 const MAX_NAMES: usize = 1000;

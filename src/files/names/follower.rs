@@ -18,6 +18,8 @@ use cluster_types::{
     PublishedName, VersionState,
 };
 use kubo::DagSize;
+use peer::Caller;
+use peer::writes::Request;
 use placement::{Placement, n_closer};
 use state::consensus::operation;
 use store::Storage;
@@ -29,9 +31,8 @@ use super::followed::{FollowedNames, Outcome, Subscription};
 use super::publisher::Publisher;
 use super::source::{LastSeen, SourceMemory, Unresolved};
 use super::switcher::TURN;
-use crate::View;
+use crate::FileLayer;
 use crate::names::ipns::describe;
-use peer::writes::Request;
 
 /// The first pause after a failed check. It grows to the interval, and a success resets it.
 const FIRST_RETRY: Duration = Duration::from_secs(5);
@@ -46,7 +47,7 @@ enum Error {
     Unresolved(String),
     #[error("{0} cannot be fetched: {1}")]
     Unavailable(Cid, String),
-    #[error("{}", .0.message)]
+    #[error(transparent)]
     Cluster(#[from] cluster_api::Error),
     #[error("cannot store what the source points to: {0}")]
     Database(#[from] store::Error),
@@ -78,7 +79,7 @@ fn explain(cause: kubo::Error) -> String {
     if cause.is_late() || cause.is_stall() {
         "no IPFS node that this peer can reach has sent it".to_owned()
     } else {
-        describe(cause)
+        describe(&cause)
     }
 }
 
@@ -90,7 +91,7 @@ enum Measurement {
     Above(u64),
 }
 
-impl View {
+impl FileLayer {
     /// Follows the sources in `ipfs_connector.names.follow`, and stops following all others.
     pub fn follow_names(&self, config: &config::Names) {
         let subscriptions = config.follow.iter().map(|(name, source)| Subscription {
@@ -100,25 +101,23 @@ impl View {
             max_bytes: config.follow_limit(name),
         });
 
-        let inner = &self.peer;
-        for (subscription, stop) in inner.followed.replace(subscriptions.collect()) {
+        let peer = &self.peer;
+        for (subscription, stop) in self.followed.replace(subscriptions.collect()) {
             let mut follower = Follower {
                 subscription,
-                peer: inner.peer,
-                db: Arc::clone(&inner.db),
-                ipfs: inner.ipfs.clone(),
-                placement: inner.placement.clone(),
-                publisher: Arc::clone(&inner.names),
-                followed: Arc::clone(&inner.followed),
+                peer: peer.id,
+                db: Arc::clone(&peer.db),
+                ipfs: peer.ipfs.clone(),
+                placement: peer.placement.clone(),
+                publisher: Arc::clone(&self.names),
+                followed: Arc::clone(&self.followed),
                 measured: BTreeMap::new(),
             };
-            inner
-                .names
-                .tasks
-                .spawn_until_stopped("following a name", async move {
-                    stop.run_until_cancelled(follower.run()).await;
-                    follower.forget_unless_followed().await;
-                });
+            let job = async move {
+                stop.run_until_cancelled(follower.run()).await;
+                follower.forget_unless_followed().await;
+            };
+            peer.tasks.spawn_until_stopped("following a name", job);
         }
     }
 }
@@ -195,6 +194,8 @@ impl Follower {
         let resolved = resolved.map_err(|cause| Error::unresolved(cause, privacy))?;
         let outcome = self.follow(resolved.cid, &mut memory.last).await;
 
+        // The sequence numbers are saved even if acting on them has failed, so that an older record
+        // is never taken for a new one.
         if memory != stored {
             memory.save(&self.db, &name).await?;
         }
@@ -214,6 +215,8 @@ impl Follower {
             Action::SwitchBack(version) => self.switch_back(version, &found).await?,
             Action::Publish => self.take_over(cid, &found).await?,
         };
+        // A change that was refused, or left to another member, must count as new at the next
+        // check.
         if !matches!(outcome.state, FollowState::Refused | FollowState::Checking) {
             *last = Some(LastSeen {
                 cid: cid.to_string(),
@@ -237,7 +240,11 @@ impl Follower {
         }
 
         let Subscription { name, source, .. } = &self.subscription;
-        operation(self.publisher.rollback(name, Some(&to.id), String::new())).await?;
+        operation(
+            self.publisher
+                .rollback(name, Some(&to.id), &Caller::users()),
+        )
+        .await?;
         info!(target: "cluster", "{source} has gone back to version {} of {name}", to.version);
         let detail = format!("{} waits for its replicas", to.cid);
         Ok(Outcome::new(FollowState::Pending, detail))
@@ -275,7 +282,7 @@ impl Follower {
         draft.prefer_holders(&mut options);
         let pin = Pin::with_options(cid, options);
         let request = Request::claim(Party::users(), pin, Existing::Replace);
-        draft.write(request).await?;
+        draft.claim(request).await?;
 
         let source = &self.subscription.source;
         info!(target: "cluster", "published {cid} from {source} as a version of {name}");
@@ -293,6 +300,8 @@ impl Follower {
         self.measured
             .retain(|known, _| *known == cid || Some(*known) == current_cid);
 
+        // The stated size can lie, so it only spares the download of content that admits to being
+        // too large.
         let max_bytes = self.subscription.max_bytes;
         let is_stated_above =
             !self.measured.contains_key(&cid) && self.stated_bytes(cid).await? > max_bytes;
@@ -313,6 +322,7 @@ impl Follower {
         let Some(current) = current else {
             return Ok(None);
         };
+        // Reading the current version stops at the bound, so a large one costs little.
         let bound = size.n_bytes.saturating_mul(MAX_SHRINK_FACTOR);
         if self.measure(current.cid, bound).await?.is_some() {
             return Ok(None);

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use cluster_api::{Error, Result};
 use cluster_types::NameVersion;
 use tokio::sync::watch;
 
 use super::directory::{CurrentVersions, NameDirectory};
-use crate::View;
+use crate::FileLayer;
 
 /// Reads the current versions from a peer's copy of the pinset. It does not keep the peer alive.
 #[derive(Clone)]
@@ -19,12 +20,11 @@ pub struct PublishedNames {
 impl PublishedNames {
     /// Returns the current version of a name, if it has one. Fails if the peer does not know the
     /// pinset.
-    pub async fn current(&self, name: &str) -> Result<Option<NameVersion>, String> {
-        let directory = self
-            .directory
-            .upgrade()
-            .ok_or("the cluster peer has stopped")?;
-        let found = directory.get(name).await.map_err(|cause| cause.message)?;
+    pub async fn current(&self, name: &str) -> Result<Option<NameVersion>> {
+        let Some(directory) = self.directory.upgrade() else {
+            return Err(Error::internal("the cluster peer has stopped"));
+        };
+        let found = directory.get(name).await?;
         Ok(found.and_then(|name| name.current))
     }
 
@@ -35,10 +35,10 @@ impl PublishedNames {
     }
 }
 
-impl View {
+impl FileLayer {
     /// Returns a handle that reads the current versions of the published names.
     pub fn published_names(&self) -> PublishedNames {
-        let directory = &self.layer.names.directory;
+        let directory = &self.names.directory;
         PublishedNames {
             directory: Arc::downgrade(directory),
             changes: directory.current.subscribe(),

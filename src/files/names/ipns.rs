@@ -20,8 +20,7 @@ use cluster_types::go::query::escape;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, IpnsStatus, NameVersion, PublishedName};
 use parking_lot::Mutex;
-use peer::ipfs::keys::Keys;
-use serde::Deserialize;
+use peer::ipfs::keys::{Key, Keys};
 use serde::de::IgnoredAny;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -37,6 +36,22 @@ const MAX_STAMP_LEAD: u64 = 365 * 86_400 * 1_000_000;
 
 /// The current version of each name, or `None` while the peer does not know the pinset.
 type Versions = Option<Arc<BTreeMap<String, NameVersion>>>;
+
+/// Why a record has not been published.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("{}", describe(.0))]
+    Daemon(#[from] kubo::Error),
+    #[error("the IPFS daemon has no key {0:?}; create it with \"ipfs key gen\", or import it")]
+    NoKey(String),
+    #[error("cannot tell whether the existing record stands for a later version: {}", describe(.0))]
+    Unreadable(kubo::Error),
+    #[error(
+        "this peer lags behind: the record stands for a later version than {0}, and stays as it \
+         is. If the record was published by hand, publish a version or roll back"
+    )]
+    Lagging(Cid),
+}
 
 /// What a record should say.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +82,7 @@ impl Record {
     pub(crate) async fn newest(ipfs: &kubo::Client, id: &str) -> Result<Self, kubo::Error> {
         let read = async |is_offline| {
             let record = Self::decode(&ipfs.ipns_record(id, is_offline).await?);
-            record.ok_or_else(|| kubo::Error::Reply("it is malformed".to_owned()))
+            record.ok_or_else(|| kubo::Error::reply("it is malformed"))
         };
 
         match (read(false).await, read(true).await) {
@@ -119,18 +134,13 @@ impl Record {
 
     /// Fails unless the daemon may choose the sequence number for `target` itself. It keeps the
     /// number of a record with the same value, and outbids any other.
-    fn check_replaceable(&self, target: Target, now_micros: u64) -> Result<(), String> {
+    fn check_replaceable(&self, target: Target, now_micros: u64) -> Result<(), Error> {
         let is_same =
             self.sequence >= target.sequence && self.value == format!("/ipfs/{}", target.cid);
         if is_same || self.sequence > now_micros.saturating_add(MAX_STAMP_LEAD) {
             return Ok(());
         }
-
-        Err(format!(
-            "this peer lags behind: the record stands for a later version than {}, and stays as \
-             it is. If the record was published by hand, publish a version or roll back",
-            target.cid
-        ))
+        Err(Error::Lagging(target.cid))
     }
 }
 
@@ -203,11 +213,9 @@ impl IpnsPublisher {
         let mut backoff = RETRY_BACKOFF.start();
         loop {
             let target = Target::of(&versions.borrow_and_update(), &name);
-            let error = self
-                .publish(&name, &key, &config, target)
-                .await
-                .err()
-                .unwrap_or_default();
+            let published = self.publish(&name, &key, &config, target).await;
+            let error = published.err().map(|cause| cause.to_string());
+            let error = error.unwrap_or_default();
             let previous = self.update(&name, |status| {
                 std::mem::replace(&mut status.error, error.clone())
             });
@@ -216,6 +224,7 @@ impl IpnsPublisher {
                 backoff.reset();
                 REFRESH_EVERY
             } else {
+                // A lasting fault is logged once. The health summary keeps showing it.
                 if error != previous {
                     warn!(
                         target: "cluster",
@@ -244,12 +253,10 @@ impl IpnsPublisher {
         key: &str,
         config: &config::Names,
         target: Option<Target>,
-    ) -> Result<(), String> {
-        let Keys { keys } = self.ipfs.call("key/list?l=true").await.map_err(describe)?;
+    ) -> Result<(), Error> {
+        let Keys { keys } = self.ipfs.call("key/list?l=true").await?;
         let Some(Key { id, .. }) = keys.into_iter().find(|listed| listed.name == key) else {
-            return Err(format!(
-                "the IPFS daemon has no key {key:?}; create it with \"ipfs key gen\", or import it"
-            ));
+            return Err(Error::NoKey(key.to_owned()));
         };
 
         let previous_id = self.update(name, |status| {
@@ -274,32 +281,28 @@ impl IpnsPublisher {
 
         let numbered = format!("{command}&sequence={sequence}");
         let published = match self.ipfs.call::<IgnoredAny>(&numbered).await {
+            // Kubo refuses a number that is not above that of its record, and says so only in
+            // words.
             Err(kubo::Error::Daemon { message, .. }) if message.contains("sequence") => {
                 let now_micros = u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0);
-                let existing = self.record(&id).await?;
+                let existing = Record::newest(&self.ipfs, &id).await;
+                let existing = existing.map_err(Error::Unreadable)?;
                 existing.check_replaceable(target, now_micros)?;
                 self.ipfs.call(&command).await
             }
             published => published,
         };
-        published.map_err(describe)?;
+        published?;
 
         if self.update(name, |status| status.cid.replace(cid)) != Some(cid) {
             info!(target: "cluster", "/ipns/{id} of {name} points to {cid}");
         }
         Ok(())
     }
-
-    async fn record(&self, id: &str) -> Result<Record, String> {
-        Record::newest(&self.ipfs, id).await.map_err(|cause| {
-            let fault = describe(cause);
-            format!("cannot tell whether the existing record stands for a later version: {fault}")
-        })
-    }
 }
 
 /// Returns the message of a failed call without the long request path.
-pub(crate) fn describe(error: kubo::Error) -> String {
+pub(crate) fn describe(error: &kubo::Error) -> String {
     match error {
         kubo::Error::Daemon { message, .. } => format!("the IPFS daemon says: {message}"),
         kubo::Error::Unreachable { cause, .. } => {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::task::Tasks;
 use cluster_api::{Error, Existing, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
@@ -14,14 +13,13 @@ use cluster_types::{
 use folders::Folder;
 use members::PinsetSync;
 use parking_lot::Mutex;
+use peer::writes::{Change, PinWriter, Request};
+use peer::{Caller, Peer, refuse_follower};
 use placement::Placement;
 use tokio::time::timeout;
 
 use super::directory::NameDirectory;
 use super::switcher::Switcher;
-use peer::Peer;
-use peer::refuse_follower;
-use peer::writes::{Change, PinWriter, Request};
 
 /// How long a request waits for a peer that has just started to know the pinset.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +34,6 @@ pub(crate) struct Publisher {
     pub(super) sync: Arc<PinsetSync>,
     placement: Placement,
     pub(super) network: net::SharedNetwork,
-    pub(super) tasks: Tasks,
     pub(crate) directory: Arc<NameDirectory>,
     pub(super) writer: Arc<PinWriter>,
     /// The last stamp of this peer. The lock is never held across an await.
@@ -50,19 +47,14 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    pub(crate) fn start(
-        peer: &Peer,
-        directory: &Arc<NameDirectory>,
-        writer: &Arc<PinWriter>,
-    ) -> Arc<Self> {
+    pub(crate) fn start(peer: &Peer, directory: &Arc<NameDirectory>) -> Arc<Self> {
         let this = Arc::new(Self {
             config: Arc::clone(&peer.config),
             sync: Arc::clone(&peer.sync),
             placement: peer.placement.clone(),
             network: Arc::clone(&peer.network),
-            tasks: peer.tasks.clone(),
             directory: Arc::clone(directory),
-            writer: Arc::clone(writer),
+            writer: Arc::clone(&peer.writer),
             clock: Mutex::new(0),
             numbering: tokio::sync::Mutex::new(()),
             own: Mutex::default(),
@@ -86,6 +78,7 @@ impl Publisher {
     pub(crate) async fn catch_up_for(&self, name: &str) -> Result<()> {
         check_published_name(name).map_err(Error::bad_request)?;
 
+        // If the wait runs out, the calls that follow say what is missing.
         let _ = timeout(SYNC_TIMEOUT, self.sync.synced()).await;
         self.sync.catch_up().await?;
         self.writer.reader.read_barrier().await
@@ -141,12 +134,14 @@ impl Publisher {
             return self.write(claim, request).await;
         };
 
+        // A folder is thinned by its own rules, so the count of versions must not release any.
         claim.keep = MAX_KEEP;
         lineage.number = claim.number;
         let metadata = pin.options.metadata.get_or_insert_default();
         metadata.insert(LINEAGE_KEY.to_owned(), lineage.to_text());
         let party = claim.party(&request.cid);
         let hold = FolderHold::Version(claim.stamp).party(&claim.name);
+        let notice = request.notice.clone();
         let (pin, version) = self.write(claim, request).await?;
 
         let mut holds = pin.claims();
@@ -155,8 +150,8 @@ impl Publisher {
             claim.party = hold.clone();
         }
         let held = Change::Restore(Box::new(pin.with_only(holds)));
-        self.change(Request::new(pin.cid, Party::users(), held))
-            .await?;
+        let request = Request::new(pin.cid, Party::users(), held);
+        self.change(Request { notice, ..request }).await?;
         Ok((pin, version))
     }
 
@@ -179,6 +174,8 @@ impl Publisher {
         // The next request must see this one, even if writes are batched.
         self.writer.reader.get_submitted(&cid).await?;
         self.own.lock().push(claim.clone());
+        // The event of this write arrives on another task. It could come after the next request, or
+        // before `own` has the claim.
         self.directory.on_change(cid, Some(&pin));
 
         let factors = pin
@@ -195,11 +192,11 @@ impl Publisher {
         &self,
         name: &str,
         wanted: Option<&str>,
-        author: String,
+        caller: &Caller,
     ) -> Result<NameVersion> {
         let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
         let version = match wanted {
-            Some(wanted) => found.version(wanted).map_err(Error::bad_request)?,
+            Some(wanted) => found.version(wanted)?,
             None => found.previous().ok_or_else(|| {
                 Error::bad_request(format!(
                     "{name} keeps no version before the current one; `names ls {name}` lists the \
@@ -221,7 +218,7 @@ impl Publisher {
             },
         );
         let request = Request::claim(claim.party(&pin.cid), pin, Existing::Replace);
-        let request = Request { author, ..request };
+        let request = caller.sign(request);
         let lineage = self.lineage_for(Some(&found), claim.stamp, None).await?;
         let (_, version) = self.write_whole(claim, request, lineage).await?;
         Ok(version)
@@ -249,13 +246,13 @@ impl Publisher {
         &self,
         name: &str,
         wanted: Option<&str>,
-        author: &str,
+        caller: &Caller,
     ) -> Result<Vec<NameVersion>> {
         let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
         let removed = match wanted {
             None => found.versions.clone(),
             Some(wanted) => {
-                let version = found.version(wanted).map_err(Error::bad_request)?;
+                let version = found.version(wanted)?;
                 if version.state == VersionState::Current {
                     return Err(Error::bad_request(format!(
                         "version {} of {name} is current; roll back first, or remove the whole \
@@ -280,7 +277,7 @@ impl Publisher {
             // The current version goes last, or the name would point to older ones meanwhile.
             left.sort_by_key(|version| (version.state == VersionState::Current, version.stamp));
             for version in &left {
-                self.release(version, author).await?;
+                self.release(version, caller).await?;
             }
 
             let found = self.directory.get(name).await?;
@@ -293,7 +290,7 @@ impl Publisher {
     }
 
     /// Ends the claims that a version had when it was read. A rollback since then keeps it.
-    pub(super) async fn release(&self, version: &NameVersion, author: &str) -> Result<()> {
+    pub(super) async fn release(&self, version: &NameVersion, caller: &Caller) -> Result<()> {
         let mut parties = Vec::new();
         for claim in &version.claims {
             parties.push(claim.party(&version.cid));
@@ -301,11 +298,7 @@ impl Publisher {
         }
 
         let request = Request::new(version.cid, Party::users(), Change::EndClaims(parties));
-        self.change(Request {
-            author: author.to_owned(),
-            ..request
-        })
-        .await
+        self.change(caller.sign(request)).await
     }
 
     /// Lets the history of a removed folder go.

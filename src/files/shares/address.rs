@@ -17,7 +17,7 @@ pub struct ShareAddresses {
 }
 
 /// Finds the present [`ShareAddresses`].
-pub(crate) type AddressFinder = Box<dyn Fn() -> ShareAddresses + Send + Sync>;
+pub type AddressFinder = Box<dyn Fn() -> ShareAddresses + Send + Sync>;
 
 /// Who can reach the host of a URL.
 #[derive(PartialEq, Eq)]
@@ -53,7 +53,8 @@ pub(super) fn is_reachable(find: Option<&AddressFinder>) -> bool {
     own.public.is_some() || own.remote.is_some()
 }
 
-/// Chooses the URL with which a sign-in link starts. The gateway's domain does not serve the web UI.
+/// Chooses the URL with which a sign-in link starts. The gateway's domain does not serve the web
+/// UI.
 pub(super) fn choose_for_web_ui(
     reached_at: &str,
     find: Option<&AddressFinder>,

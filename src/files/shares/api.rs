@@ -1,41 +1,22 @@
-//! Implements `LinkApi` for [`View`].
+//! Creates shares and sign-in links.
 
-use std::sync::Arc;
-
-use async_trait::async_trait;
-use cluster_api::{ClusterApi, Error, LinkApi, Result, Session};
+use cluster_api::{Error, Files as _, Result};
 use cluster_types::{
-    ContentEntry, ContentPath, CreatedShare, CreatedToken, FileKind, Pin, SHARE_PREFIX, Scope,
-    ShareRequest, TokenRequest, check_token_name, share_segment,
+    ContentEntry, ContentPath, CreatedShare, FileKind, Pin, SHARE_PREFIX, Scope, ShareRequest,
+    TokenRequest, check_token_name, share_segment,
 };
-use macros::outline_futures;
-use wire::tokens::{ShareSource, ShareState};
-
-use super::address::{self, Reach};
-use crate::View;
-use peer::ipfs::content::Caller;
 use peer::refuse_follower;
 use peer::tokens::NewShare;
 use peer::tokens::share::{expiry_of, share_text};
+use wire::tokens::{ShareSource, ShareState};
+
+use super::address::{self, Reach};
+use crate::{FileLayer, View};
 
 /// Maximum number of characters of a file name in the name of a token.
 const MAX_NAME_CHARS: usize = 40;
 
 impl View {
-    /// Returns a function that gives the peer's API. It does not keep the peer alive.
-    pub fn weak_api(&self) -> impl Fn() -> Option<Arc<dyn ClusterApi>> + Send + Sync + use<> {
-        let inner = Arc::downgrade(&self.peer);
-        move || Some(Arc::new(Self::of(inner.upgrade()?)))
-    }
-
-    /// Returns on whose behalf this handle reads content.
-    pub(crate) fn reading(&self) -> Caller<'_> {
-        Caller {
-            token: self.caller.token.as_deref(),
-            link: self.link.as_deref(),
-        }
-    }
-
     /// Returns the name at the end of a link, from which a browser takes the type of a file.
     async fn link_name(&self, request: &ShareRequest, is_file: bool) -> Result<Vec<u8>> {
         let path = &request.path;
@@ -47,7 +28,7 @@ impl View {
         let lacks_type = is_file && !given.contains('.') && path.segments.is_empty();
         let mut names = vec![given.to_owned()];
         if given.is_empty() || lacks_type {
-            let stored = cluster_api::FileInfoApi::file(&*self.peer.file_info, path.root).await?;
+            let stored = self.peer.file_info.file(path.root).await?;
             names = vec![stored.file.name, given.to_owned(), stored.pin.options.name];
         }
 
@@ -61,14 +42,11 @@ impl View {
     /// Returns the pin that has a path, and the entry at the path. Fails unless it is a pinned file
     /// or directory.
     async fn check_shareable(&self, path: &ContentPath) -> Result<(Pin, ContentEntry)> {
-        let pin = match self.submitted_allocation(path.root).await {
-            Err(cause) if cause.is_not_found() => {
-                return Err(Error::bad_request(format!(
-                    "{} is not pinned; share a pin, or PIN/PATH for something in it",
-                    path.root
-                )));
-            }
-            pinned => pinned?,
+        let Some(pin) = self.peer.reader.get_submitted(&path.root).await? else {
+            return Err(Error::bad_request(format!(
+                "{} is not pinned; share a pin, or PIN/PATH for something in it",
+                path.root
+            )));
         };
 
         let entry = self.content_stat(path).await?;
@@ -79,17 +57,14 @@ impl View {
             ))),
         }
     }
-}
 
-#[async_trait]
-#[outline_futures]
-impl LinkApi for View {
-    async fn create(&self, request: ShareRequest, creator: &str) -> Result<CreatedShare> {
+    /// Creates a share and its token.
+    pub async fn create_share(&self, request: ShareRequest, creator: &str) -> Result<CreatedShare> {
         refuse_follower(&self.peer.config)?;
         let (address, reach) = address::choose(&request, self.layer.share_addresses.get())?;
         let (pin, entry) = self.check_shareable(&request.path).await?;
-        let links = &self.layer.shares;
-        let source = links.source_for(&request, &pin, entry.cid).await?;
+        let shares = &self.layer.shares;
+        let source = shares.source_for(&request, &pin, entry.cid).await?;
         let is_file = entry.kind == FileKind::File;
         let file_name = self.link_name(&request, is_file).await?;
 
@@ -106,9 +81,13 @@ impl LinkApi for View {
         let tokens = self.peer.token_registry()?;
         let new = NewShare::issue(&wanted, share_text(&source, &request.path)?, creator);
 
-        // A token without its claim would look like a link whose content has been removed.
+        // A token without its claim would look like a share whose content has been removed.
         if let ShareSource::Version { name, .. } = &source {
-            links.holds.make(new.token(), name, entry.cid, &pin).await?;
+            let notice = &self.caller.notice;
+            let held = shares
+                .holds
+                .make(new.token(), name, entry.cid, &pin, notice);
+            held.await?;
         }
         let pin_ends_at = expiry_of(&source, &pin);
         let state = ShareState {
@@ -120,6 +99,7 @@ impl LinkApi for View {
 
         let secret = created.token;
         let segment = share_segment(&file_name);
+        // Relative URLs in a shared directory resolve only below a final slash.
         let end = if is_file { "" } else { "/" };
         let link = format!("{address}{SHARE_PREFIX}{secret}/{segment}{end}");
 
@@ -138,34 +118,23 @@ impl LinkApi for View {
             warnings.join(", and "),
         ))
     }
+}
 
-    async fn open(&self, secret: &str) -> Result<(Session, ContentPath)> {
-        let link = self.peer.token_registry()?.verify_share(secret).await?;
-        let token = link.token.clone();
-        let opened = self.layer.shares.open(link).await?;
-        let path = opened.path.clone();
-
-        let api = Arc::new(Self {
-            caller: Some(Arc::new(token.clone())),
-            party: cluster_types::Party::of_token(&token),
-            link: Some(Arc::new(opened)),
-            ..Self::of(Arc::clone(&self.peer))
-        });
-        Ok((Session { token, api }, path))
+impl FileLayer {
+    /// Returns whether the peer knows an address at which other machines can open its shares.
+    pub fn has_share_address(&self) -> bool {
+        address::is_reachable(self.share_addresses.get())
     }
 
-    fn has_address(&self) -> bool {
-        address::is_reachable(self.layer.share_addresses.get())
-    }
-
-    async fn create_sign_in(
+    /// Creates a link to the web UI that gives one device the access of a token.
+    pub async fn create_sign_in(
         &self,
         token_name: &str,
         reached_at: &str,
         creator: &str,
     ) -> Result<CreatedShare> {
         refuse_follower(&self.peer.config)?;
-        let addresses = self.layer.share_addresses.get();
+        let addresses = self.share_addresses.get();
         let (address, reach) = address::choose_for_web_ui(reached_at, addresses)?;
         let tokens = self.peer.token_registry()?;
         let created = tokens.create_sign_in(token_name, creator).await?;
@@ -184,14 +153,9 @@ impl LinkApi for View {
             warning.to_owned(),
         ))
     }
-
-    async fn sign_in(&self, secret: &str) -> Result<CreatedToken> {
-        refuse_follower(&self.peer.config)?;
-        self.peer.token_registry()?.sign_in(secret).await
-    }
 }
 
-/// Returns a name for the token of a link, by which its creator can recognise it.
+/// Returns a name for the token of a share, by which its creator can recognise it.
 fn token_name(file_name: &[u8]) -> String {
     let is_plain = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
     let plain: String = String::from_utf8_lossy(file_name)

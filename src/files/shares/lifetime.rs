@@ -1,6 +1,6 @@
-//! Decides whether a link works, ends it with its content, and brings it back with that.
+//! Decides whether a share works, ends it with its content, and brings it back with that.
 //!
-//! A peer that removes something ends its links before it responds. The [`review`] covers the
+//! A peer that removes something ends its shares before it responds. The [`review`] covers the
 //! removals through Go peers.
 
 mod review;
@@ -9,27 +9,27 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, OnceLock};
 
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::acknowledgement::Notice;
+use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{
     ChangedFolder, Cid, ContentPath, ListedToken, NameVersion, PartyKind, Pin, PublishedName,
     ShareRequest, VersionClaim,
 };
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tracing::debug;
-use wire::tokens::{ShareEnding, ShareSource, ShareState};
-
-use super::holds::Holds;
-use crate::names::directory::NameDirectory;
 use peer::Peer;
 use peer::ipfs::content::Content;
 use peer::pins::reader::PinReader;
 use peer::tokens::Tokens;
 use peer::tokens::share::{OpenShare, Root, Share, mark_of};
-use peer::writes::PinWriter;
+use tokio::sync::Notify;
+use tracing::debug;
+use wire::tokens::{ShareEnding, ShareSource, ShareState};
 
-/// The lifetimes of links.
+use super::holds::{Hold, Holds};
+use crate::names::directory::NameDirectory;
+
+/// The lifetimes of shares.
 pub(crate) struct Shares {
     tokens: Arc<OnceLock<Tokens>>,
     is_follower: bool,
@@ -37,26 +37,21 @@ pub(crate) struct Shares {
     content: Arc<Content>,
     pub(crate) names: Arc<NameDirectory>,
     pub(super) holds: Holds,
-    /// For each name, the stamp of the last rollback that has been applied to its links. The lock is
+    /// For each name, the stamp of the last rollback that has been applied to its shares. The lock is
     /// never held across an await.
     applied_rollbacks: Mutex<HashMap<String, u64>>,
     changed: Notify,
 }
 
 impl Shares {
-    pub(crate) fn start(
-        peer: &Peer,
-        writer: &Arc<PinWriter>,
-        names: &Arc<NameDirectory>,
-        content: &Arc<Content>,
-    ) -> Arc<Self> {
+    pub(crate) fn start(peer: &Peer, names: &Arc<NameDirectory>) -> Arc<Self> {
         let this = Arc::new(Self {
             tokens: Arc::clone(&peer.tokens),
             is_follower: peer.config.follower_mode,
-            reader: Arc::clone(&writer.reader),
-            content: Arc::clone(content),
+            reader: Arc::clone(&peer.reader),
+            content: Arc::clone(&peer.content),
             names: Arc::clone(names),
-            holds: Holds::new(peer, writer),
+            holds: Holds::new(peer),
             applied_rollbacks: Mutex::default(),
             changed: Notify::new(),
         });
@@ -76,7 +71,7 @@ impl Shares {
         }
     }
 
-    /// Ends the links that a change of a pin has left without their content.
+    /// Ends the shares that a change of a pin has left without their content.
     pub(crate) async fn end_with_pin(&self, before: &Pin, after: Option<&Pin>) -> Result<()> {
         let tokens = self.tokens.get();
         let Some(tokens) = tokens.filter(|tokens| tokens.has_shares_to(&before.cid)) else {
@@ -84,26 +79,26 @@ impl Shares {
         };
 
         let mut changes = Vec::new();
-        for link in tokens.active_shares() {
-            let is_lost = link.anchor() == Some(before.cid)
-                && link.is_kept_by(before)
-                && !after.is_some_and(|after| link.is_kept_by(after));
+        for share in tokens.active_shares() {
+            let is_lost = share.anchor() == Some(before.cid)
+                && share.is_kept_by(before)
+                && !after.is_some_and(|after| share.is_kept_by(after));
             if !is_lost {
                 continue;
             }
 
             // Only the latest removal of a pin can be undone.
-            let ending = match link.ending() {
+            let ending = match share.ending() {
                 None => ShareEnding::Pin,
                 Some(ShareEnding::Pin) => ShareEnding::Final,
                 Some(_) => continue,
             };
-            changes.push(link.with_ending(Some(ending)));
+            changes.push(share.with_ending(Some(ending)));
         }
         tokens.set_share_states(changes).await
     }
 
-    /// Returns what a new link belongs to. `content` is the CID at its path in `pin`.
+    /// Returns what a new share belongs to. `content` is the CID at its path in `pin`.
     pub(super) async fn source_for(
         &self,
         request: &ShareRequest,
@@ -149,24 +144,24 @@ impl Shares {
         }
     }
 
-    /// Returns what a link's visitor may read. Fails with [`ErrorKind::NotFound`] if it has ended.
-    pub(super) async fn open(&self, link: Share) -> Result<OpenShare> {
-        let name = self.name_of(&link).await?;
-        let link = match (&name, self.tokens.get()) {
+    /// Returns what a share's visitor may read. Fails with the status 404 if it has ended.
+    pub async fn open(&self, share: Share) -> Result<OpenShare> {
+        let name = self.name_of(&share).await?;
+        let share = match (&name, self.tokens.get()) {
             (Some(name), Some(tokens)) => {
-                // The review tries again, and meanwhile the link gives what was shared.
+                // The review tries again, and meanwhile the share gives what was shared.
                 if let Err(cause) = self.apply_rollback(name).await {
                     debug!(target: "cluster", "cannot apply a rollback to links: {cause}");
                 }
-                tokens.link(&link.token.id).unwrap_or(link)
+                tokens.link(&share.token.id).unwrap_or(share)
             }
-            _ => link,
+            _ => share,
         };
-        if !self.works(&link, name.as_ref()).await? {
+        if !self.works(&share, name.as_ref()).await? {
             return Err(Error::not_found());
         }
 
-        let root = match &link.root {
+        let root = match &share.root {
             Root::Cid(root) => *root,
             Root::Name(_) => {
                 // Whoever has changed a folder expects to see that at once.
@@ -175,12 +170,12 @@ impl Shares {
             }
         };
         Ok(OpenShare {
-            path: link.path_in(root),
-            content: link.content(),
+            path: share.path_in(root),
+            content: share.content(),
         })
     }
 
-    /// Marks the links of a list that do not work although their tokens are active.
+    /// Marks the shares of a list that do not work although their tokens are active.
     pub(crate) async fn mark_ended(&self, listed: &mut [ListedToken]) -> Result<()> {
         let Some(tokens) = self.tokens.get() else {
             return Ok(());
@@ -189,52 +184,53 @@ impl Shares {
         let now = Time::now();
         let mut names: HashMap<Option<String>, Option<PublishedName>> = HashMap::new();
         for token in listed.iter_mut().filter(|one| one.details.is_active(now)) {
-            let Some(link) = tokens.link(&token.details.id) else {
+            let Some(share) = tokens.link(&token.details.id) else {
                 continue;
             };
-            token.ended = link.ending().is_some();
+            token.ended = share.ending().is_some();
+            // A peer that does not know the pinset cannot tell whether the content is there.
             if token.ended || !self.names.is_known() {
                 continue;
             }
 
-            if let Entry::Vacant(entry) = names.entry(link.name()) {
-                entry.insert(self.name_of(&link).await?);
+            if let Entry::Vacant(entry) = names.entry(share.name()) {
+                entry.insert(self.name_of(&share).await?);
             }
-            let name = names.get(&link.name()).and_then(Option::as_ref);
-            token.ended = !self.works(&link, name).await?;
+            let name = names.get(&share.name()).and_then(Option::as_ref);
+            token.ended = !self.works(&share, name).await?;
         }
         Ok(())
     }
 
-    async fn name_of(&self, link: &Share) -> Result<Option<PublishedName>> {
-        match link.name() {
+    async fn name_of(&self, share: &Share) -> Result<Option<PublishedName>> {
+        match share.name() {
             Some(name) => self.names.get(&name).await,
             None => Ok(None),
         }
     }
 
-    /// Returns whether a link works. `name` is its published name, if that exists.
-    async fn works(&self, link: &Share, name: Option<&PublishedName>) -> Result<bool> {
-        if link.ending().is_some() || has_lost_name(link, name) {
+    /// Returns whether a share works. `name` is its published name, if that exists.
+    async fn works(&self, share: &Share, name: Option<&PublishedName>) -> Result<bool> {
+        if share.ending().is_some() || has_lost_name(share, name) {
             return Ok(false);
         }
-        let Some(anchor) = link.anchor() else {
+        let Some(anchor) = share.anchor() else {
             return Ok(true);
         };
 
         let now = Time::now();
         let pin = self.reader.get_submitted(&anchor).await?;
-        let claims = pin.map(|pin| link.claims_on(&pin)).unwrap_or_default();
+        let claims = pin.map(|pin| share.claims_on(&pin)).unwrap_or_default();
         Ok(claims.iter().any(|claim| !claim.is_expired_at(now)))
     }
 
-    /// Ends the links of the versions that a client has removed from a name.
+    /// Ends the shares of the versions that a client has removed from a name.
     pub(crate) async fn on_removed(&self, name: &str, removed: &[NameVersion]) -> Result<()> {
-        let mut links = self.links_of(name);
+        let mut shares = self.shares_of(name);
         let left = self.names.get(name).await?;
         if let Some(left) = &left {
             let has = |versions: &[NameVersion], cid: &Cid| versions.iter().any(|v| v.cid == *cid);
-            links.retain(|link| match &link.root {
+            shares.retain(|share| match &share.root {
                 Root::Cid(root) => has(removed, root) && !has(&left.versions, root),
                 Root::Name(_) => false,
             });
@@ -246,9 +242,9 @@ impl Shares {
             first: ids.clone().min().unwrap_or(0),
             last: ids.max().unwrap_or(0),
         };
-        self.end(links, &ending).await?;
+        self.end(shares, &ending).await?;
 
-        // A claim outlives the token of its link if the pinset was imported.
+        // A claim outlives the token of its share if the pinset was imported.
         if left.is_none() {
             for hold in self.holds.list().await?.iter().filter(|it| it.name == name) {
                 self.holds.release(hold).await?;
@@ -257,26 +253,26 @@ impl Shares {
         Ok(())
     }
 
-    /// Ends the links to paths that a change has removed from the version `parent` of a folder.
-    /// Adds their names to the result, and those of the links that still show such a path.
+    /// Ends the shares to paths that a change has removed from the version `parent` of a folder.
+    /// Adds their names to the result, and those of the shares that still show such a path.
     pub(crate) async fn on_paths_removed(
         &self,
         paths: &[Vec<Vec<u8>>],
         parent: &str,
         changed: &mut ChangedFolder,
     ) -> Result<()> {
-        let mut links = self.links_of(&changed.version.name);
-        links.retain(|link| link.ending().is_none());
-        let is_removed = |link: &mut Share| paths.iter().any(|it| link.segments.starts_with(it));
-        let ended: Vec<Share> = links.extract_if(.., is_removed).collect();
+        let mut shares = self.shares_of(&changed.version.name);
+        shares.retain(|share| share.ending().is_none());
+        let is_removed = |share: &mut Share| paths.iter().any(|it| share.segments.starts_with(it));
+        let ended: Vec<Share> = shares.extract_if(.., is_removed).collect();
 
-        for link in links {
-            if self.shows_any(&link, paths).await {
-                changed.remaining_links.push(link.token.name);
+        for share in shares {
+            if self.shows_any(&share, paths).await {
+                changed.remaining_links.push(share.token.name);
             }
         }
 
-        changed.ended_links = ended.iter().map(|link| link.token.name.clone()).collect();
+        changed.ended_links = ended.iter().map(|share| share.token.name.clone()).collect();
         let ending = ShareEnding::Path {
             from: parent.to_owned(),
             stamp: changed.version.stamp,
@@ -284,46 +280,45 @@ impl Shares {
         self.end(ended, &ending).await
     }
 
-    /// Returns whether a link into a version may show one of these paths of its name.
-    async fn shows_any(&self, link: &Share, paths: &[Vec<Vec<u8>>]) -> bool {
+    /// Returns whether a share into a version may show one of these paths of its name.
+    async fn shows_any(&self, share: &Share, paths: &[Vec<Vec<u8>>]) -> bool {
         let below = paths
             .iter()
-            .filter_map(|it| it.strip_prefix(&link.segments[..]));
-        let Some(root) = link.content() else {
+            .filter_map(|it| it.strip_prefix(&share.segments[..]));
+        let Some(root) = share.content() else {
             return false;
         };
 
         for segments in below.map(<[_]>::to_vec).collect::<Vec<_>>() {
-            if !matches!(
-                self.content.find(&ContentPath { root, segments }).await,
-                Ok(None)
-            ) {
+            // A path that cannot be looked up counts as shown, so the user is warned.
+            let found = self.content.find(&ContentPath { root, segments }).await;
+            if !matches!(found, Ok(None)) {
                 return true;
             }
         }
         false
     }
 
-    /// Brings back the links that the removal of a pin had ended. `restored` has only the claims
+    /// Brings back the shares that the removal of a pin had ended. `restored` has only the claims
     /// that were removed.
-    pub(crate) async fn on_restored(&self, restored: &Pin) -> Result<()> {
-        let is_undone = |link: &Share| match link.ending() {
+    pub(crate) async fn on_restored(&self, restored: &Pin, notice: &Notice) -> Result<()> {
+        let is_undone = |share: &Share| match share.ending() {
             Some(ShareEnding::Pin) => {
-                link.anchor() == Some(restored.cid)
-                    && (link.content().is_some() || link.is_kept_by(restored))
+                share.anchor() == Some(restored.cid)
+                    && (share.content().is_some() || share.is_kept_by(restored))
             }
             Some(ShareEnding::Versions { first, last }) => restored.version_claims().any(|claim| {
-                (*first..=*last).contains(&claim.id) && link.name() == Some(claim.name)
+                (*first..=*last).contains(&claim.id) && share.name() == Some(claim.name)
             }),
             _ => false,
         };
 
-        let links = self.tokens.get().map(Tokens::active_shares);
-        let links = links.into_iter().flatten().filter(is_undone);
-        self.revive(links.collect()).await
+        let shares = self.tokens.get().map(Tokens::active_shares);
+        let shares = shares.into_iter().flatten().filter(is_undone);
+        self.revive(shares.collect(), notice).await
     }
 
-    /// If the current version of a name is the result of a rollback, ends the links whose path that
+    /// If the current version of a name is the result of a rollback, ends the shares whose path that
     /// has dropped, and brings back those whose version it has returned to.
     async fn apply_rollback(&self, name: &PublishedName) -> Result<()> {
         let Some(current) = name.current.as_ref().filter(|it| it.is_rolled_back_to()) else {
@@ -334,21 +329,22 @@ impl Shares {
             return Ok(());
         }
 
-        let mut links = self.links_of(&name.name);
-        let is_undone = |link: &mut Share| {
-            matches!(link.ending(), Some(ShareEnding::Path { from, stamp })
+        let mut shares = self.shares_of(&name.name);
+        let is_undone = |share: &mut Share| {
+            matches!(share.ending(), Some(ShareEnding::Path { from, stamp })
                 if *from == current.id && *stamp < current.stamp)
         };
-        let undone = links.extract_if(.., is_undone).collect();
-        Box::pin(self.revive(undone)).await?;
+        let undone = shares.extract_if(.., is_undone).collect();
+        // This runs in the review or for a visitor, and neither waits for a write of its own.
+        Box::pin(self.revive(undone, &Notice::default())).await?;
 
         let earlier = name.versions.iter().filter(|it| it.was_current());
         let earlier = earlier.filter(|version| version.stamp < current.stamp);
         if let Some(left) = earlier.max_by_key(|version| version.stamp) {
-            links.retain(|link| {
-                matches!(link.source(), ShareSource::Version { stamp, .. } if stamp < current.stamp)
+            shares.retain(|share| {
+                matches!(share.source(), ShareSource::Version { stamp, .. } if stamp < current.stamp)
             });
-            Box::pin(self.end_dropped(links, left, current)).await?;
+            Box::pin(self.end_dropped(shares, left, current)).await?;
         }
 
         let mut applied = self.applied_rollbacks.lock();
@@ -356,18 +352,18 @@ impl Shares {
         Ok(())
     }
 
-    /// Ends those of `links` whose path the version `left` has, and `current` has not.
+    /// Ends those of `shares` whose path the version `left` has, and `current` has not.
     async fn end_dropped(
         &self,
-        links: Vec<Share>,
+        shares: Vec<Share>,
         left: &NameVersion,
         current: &NameVersion,
     ) -> Result<()> {
         let mut dropped = Vec::new();
-        for link in links.into_iter().filter(|link| link.ending().is_none()) {
-            let has_path = self.content.find(&link.path_in(current.cid)).await?;
-            if has_path.is_none() && self.content.find(&link.path_in(left.cid)).await?.is_some() {
-                dropped.push(link);
+        for share in shares.into_iter().filter(|share| share.ending().is_none()) {
+            let has_path = self.content.find(&share.path_in(current.cid)).await?;
+            if has_path.is_none() && self.content.find(&share.path_in(left.cid)).await?.is_some() {
+                dropped.push(share);
             }
         }
 
@@ -378,36 +374,38 @@ impl Shares {
         self.end(dropped, &ending).await
     }
 
-    fn links_of(&self, name: &str) -> Vec<Share> {
-        let mut links = self
+    fn shares_of(&self, name: &str) -> Vec<Share> {
+        let mut shares = self
             .tokens
             .get()
             .map(Tokens::active_shares)
             .unwrap_or_default();
-        links.retain(|link| link.name().as_deref() == Some(name));
-        links
+        shares.retain(|share| share.name().as_deref() == Some(name));
+        shares
     }
 
-    /// Ends those of `links` that have not ended yet, and lets their content go.
-    async fn end(&self, mut links: Vec<Share>, ending: &ShareEnding) -> Result<()> {
-        links.retain(|link| link.ending().is_none());
-        let ended = links.iter().cloned();
-        let ended = ended.map(|link| link.with_ending(Some(ending.clone())));
+    /// Ends those of `shares` that have not ended yet, and lets their content go.
+    async fn end(&self, mut shares: Vec<Share>, ending: &ShareEnding) -> Result<()> {
+        shares.retain(|share| share.ending().is_none());
+        let ended = shares.iter().cloned();
+        let ended = ended.map(|share| share.with_ending(Some(ending.clone())));
+        // The ending is written before the claims go. A share without its claim would be taken for
+        // one whose pin was removed, and only a restore of that pin would bring it back.
         self.set_states(ended.collect()).await?;
 
-        for hold in links.iter().filter_map(Share::hold) {
+        for hold in shares.iter().filter_map(Hold::of) {
             self.holds.release(&hold).await?;
         }
         Ok(())
     }
 
-    /// Makes links work again, unless their content or their name is gone.
-    async fn revive(&self, links: Vec<Share>) -> Result<()> {
+    /// Makes shares work again, unless their content or their name is gone.
+    async fn revive(&self, shares: Vec<Share>, notice: &Notice) -> Result<()> {
         let mut revived = Vec::new();
-        for link in links {
-            let (link, mut state) = link.with_ending(None);
+        for share in shares {
+            let (share, mut state) = share.with_ending(None);
             if let (Some(hold), ShareSource::Version { stamp, .. }) =
-                (link.hold(), &mut state.source)
+                (Hold::of(&share), &mut state.source)
             {
                 let Some((pin, latest_stamp)) = self.latest_version(&hold.name).await? else {
                     continue;
@@ -417,11 +415,12 @@ impl Shares {
                     found => found?,
                 };
 
-                let token = &link.token;
-                self.holds.make(token, &hold.name, hold.cid, &pin).await?;
+                let token = &share.token;
+                let held = self.holds.make(token, &hold.name, hold.cid, &pin, notice);
+                held.await?;
                 *stamp = latest_stamp;
             }
-            revived.push((link, state));
+            revived.push((share, state));
         }
         self.set_states(revived).await
     }
@@ -446,7 +445,7 @@ impl Shares {
     }
 }
 
-/// Returns whether a link needs a name, and `found` is not that.
-fn has_lost_name(link: &Share, found: Option<&PublishedName>) -> bool {
-    link.name().is_some() && !found.is_some_and(|name| link.belongs_to(name))
+/// Returns whether a share needs a name, and `found` is not that.
+fn has_lost_name(share: &Share, found: Option<&PublishedName>) -> bool {
+    share.name().is_some() && !found.is_some_and(|name| share.belongs_to(name))
 }

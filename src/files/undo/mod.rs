@@ -22,6 +22,12 @@ use cluster_types::{
     RestoredPin, VersionClaim,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use peer::ipfs::daemons::Daemons;
+use peer::membership::members::MemberClient;
+use peer::pins::parts;
+use peer::quotas::{Hold, Quotas};
+use peer::writes::{Change, PinWriter, Request};
+use peer::{Caller, Peer, refuse_follower};
 use placement::Placement;
 use state::consensus::{Consensus, operation};
 use state::removed::{Log, Position, can_be_restored, holds_pack};
@@ -30,13 +36,6 @@ use store::{Kv, KvRead, KvWrite, kv};
 use self::trim::Class;
 use crate::names::directory::NameDirectory;
 use crate::shares::Shares;
-use peer::Peer;
-use peer::ipfs::daemons::Daemons;
-use peer::membership::members::MemberClient;
-use peer::pins::parts;
-use peer::quotas::{Hold, Quotas};
-use peer::refuse_follower;
-use peer::writes::{Change, PinWriter, Request};
 
 /// How long a record lasts although its content is gone, and how long a refused pin is shown.
 const MIN_RETENTION: time::Duration = time::Duration::from_hours(7 * 24);
@@ -54,8 +53,7 @@ const CONTENT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct Restorer {
     pub(crate) log: Log,
-    /// The name of the client's token. Empty if there is none.
-    pub(crate) author: String,
+    pub(crate) caller: Caller,
     /// Whether a pin whose content is gone is refused.
     pub(crate) needs_content: bool,
 }
@@ -72,7 +70,7 @@ pub(crate) struct Undo {
     daemons: Arc<Daemons>,
     writer: Arc<PinWriter>,
     names: Arc<NameDirectory>,
-    links: Arc<Shares>,
+    shares: Arc<Shares>,
     ipfs: kubo::Client,
     quotas: Arc<Quotas>,
     /// Whether the daemon has collected garbage since the last search for content that is gone.
@@ -80,31 +78,25 @@ pub(crate) struct Undo {
 }
 
 impl Undo {
-    pub(crate) fn start(
-        peer: &Peer,
-        limits: config::Undo,
-        db: Arc<dyn Kv>,
-        members: &Arc<MemberClient>,
-        daemons: &Arc<Daemons>,
-        writer: &Arc<PinWriter>,
-        links: &Arc<Shares>,
-    ) -> Arc<Self> {
+    pub(crate) fn start(peer: &Peer, limits: config::Undo, shares: &Arc<Shares>) -> Arc<Self> {
         let this = Arc::new(Self {
             peer: peer.id,
             config: Arc::clone(&peer.config),
             limits,
-            db,
+            db: peer.db.clone(),
             consensus: Arc::clone(&peer.consensus),
             placement: peer.placement.clone(),
-            members: Arc::clone(members),
-            daemons: Arc::clone(daemons),
-            writer: Arc::clone(writer),
-            names: Arc::clone(&links.names),
-            links: Arc::clone(links),
+            members: Arc::clone(&peer.members),
+            daemons: Arc::clone(&peer.daemons),
+            writer: Arc::clone(&peer.writer),
+            names: Arc::clone(&shares.names),
+            shares: Arc::clone(shares),
             ipfs: peer.ipfs.clone(),
             quotas: Arc::clone(&peer.quotas),
             has_collected: AtomicBool::new(false),
         });
+
+        this.serve_forget(&peer.calls);
 
         let upkeep = Arc::clone(&this).run_upkeep();
         peer.tasks
@@ -334,6 +326,7 @@ impl Undo {
             async move {
                 Ok(match this.restore(&restorer, record.pin.cid).await {
                     Ok(restored) => Some(restored),
+                    // Its record has gone since it was listed.
                     Err(cause) if cause.is_not_found() => None,
                     Err(cause) => Some(RestoredPin::failed(record.pin, cause.message)),
                 })
@@ -348,20 +341,22 @@ impl Undo {
     pub(crate) async fn restore(&self, restorer: &Restorer, cid: Cid) -> Result<RestoredPin> {
         refuse_follower(&self.config)?;
         let mut record = self.restorable(restorer, cid).await?;
+        // The hold counts against the quota until the restored claim does.
         let _hold = match restorer.log.guest() {
             Some(guest) => self.charge(guest, &mut record).await?,
             None => None,
         };
 
-        let author = &restorer.author;
+        let caller = &restorer.caller;
+        // The parts come first, so that a restore which fails on the way can be repeated.
         let roots = match record.pin.reference {
             Some(index) if record.pin.pin_type == PinType::Meta => {
-                self.restore_parts(&record.pin, index, author).await?
+                self.restore_parts(&record.pin, index, caller).await?
             }
             _ => vec![cid],
         };
-        let (pin, was_expired) = self.write_back(record.pin.clone(), author).await?;
-        Box::pin(self.links.on_restored(&record.pin)).await?;
+        let (pin, was_expired) = self.write_back(record.pin.clone(), caller).await?;
+        Box::pin(self.shares.on_restored(&record.pin, &caller.notice)).await?;
 
         let is_direct = pin.pin_type == PinType::Data && pin.max_depth == 0;
         let content = self.content_state(&roots, is_direct).await;
@@ -369,7 +364,8 @@ impl Undo {
             self.report_losses(cid, roots).await;
         }
 
-        self.writer.acknowledger.wait_for_record(cid).await?;
+        let acknowledger = &self.writer.acknowledger;
+        acknowledger.wait_for_record(cid, &caller.notice).await?;
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
@@ -435,7 +431,7 @@ impl Undo {
     /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that
     /// hold its content. If no daemon has the list of the shards, the root gets them back when that
     /// list returns.
-    async fn restore_parts(&self, meta: &Pin, index: Cid, author: &str) -> Result<Vec<Cid>> {
+    async fn restore_parts(&self, meta: &Pin, index: Cid, caller: &Caller) -> Result<Vec<Cid>> {
         let shards = self
             .writer
             .shards
@@ -447,7 +443,7 @@ impl Undo {
         let mut forgotten = Vec::new();
         for cid in shards.iter().chain([&index]) {
             match self.record(&Log::Cluster, *cid).await? {
-                Some(part) => drop(self.write_back(part.pin, author).await?),
+                Some(part) => drop(self.write_back(part.pin, caller).await?),
                 None => forgotten.push(*cid),
             }
         }
@@ -462,8 +458,9 @@ impl Undo {
 
     /// Writes the claims of a removed pin again. Returns the pin, and whether an expiry time had to
     /// be removed.
-    async fn write_back(&self, mut pin: Pin, author: &str) -> Result<(Pin, bool)> {
+    async fn write_back(&self, mut pin: Pin, caller: &Caller) -> Result<(Pin, bool)> {
         let mut claims = pin.claims();
+        // With its old expiry time, the pin would be removed again at once.
         let now = Time::now();
         let mut was_expired = false;
         for claim in &mut claims {
@@ -476,8 +473,11 @@ impl Undo {
         pin.set_claims(claims);
         self.names.prepare_restore(&mut pin).await?;
 
+        // The write path lets no guest restore, so the request is made for the users. Signing it
+        // would mark those as a guest. A guest's log has only her own claims.
         let request = Request {
-            author: author.to_owned(),
+            author: caller.author(),
+            notice: caller.notice.clone(),
             ..Request::new(pin.cid, Party::users(), Change::Restore(Box::new(pin)))
         };
         let pin = operation(self.writer.apply(request)).await?;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, ClaimSize, Party, PinType, RemovedPin};
+use peer::TrashedDag;
+use peer::quotas::PLACEHOLDER_BYTES;
 use state::removed::Log;
 use store::{KvRead, kv};
 
 use super::{PAGE_RECORDS, Undo};
-use peer::TrashedDag;
-use peer::quotas::PLACEHOLDER_BYTES;
 
 /// Says whether the daemon may have the root of a DAG.
-pub(super) type IsStored<'a> = &'a dyn Fn(&Cid) -> bool;
+pub type IsStored<'a> = &'a dyn Fn(&Cid) -> bool;
 
 impl Undo {
     /// Lists the removed pins of all logs.
@@ -45,7 +45,7 @@ impl Undo {
 
                 for cid in page.iter().filter_map(|position| position.cid()) {
                     let record = kv::read(&*self.db, |view| log.get(view, &cid))?;
-                    let dag = record.and_then(|record| TrashedDag::of(log, &record));
+                    let dag = record.and_then(|record| trashed_dag(log, &record));
                     dags.extend(dag.filter(|dag| is_stored(&dag.root)));
                 }
                 before = Some(last);
@@ -55,35 +55,34 @@ impl Undo {
     }
 }
 
-impl TrashedDag {
-    fn of(log: &Log, record: &RemovedPin) -> Option<Self> {
-        let pin = &record.pin;
-        let removed_at = record.removed_at;
-        let claims = pin.claims();
+/// Returns the DAG that the record of a removal keeps in the trash, if any.
+fn trashed_dag(log: &Log, record: &RemovedPin) -> Option<TrashedDag> {
+    let pin = &record.pin;
+    let removed_at = record.removed_at;
+    let claims = pin.claims();
 
-        let has_let_expire = |claim: &Claim| claim.is_guest && claim.is_expired_at(removed_at);
-        let is_of_guest = log.guest().is_some() || claims.iter().all(has_let_expire);
-        let guests_claim = claims.first().filter(|_| is_of_guest);
+    let has_let_expire = |claim: &Claim| claim.is_guest && claim.is_expired_at(removed_at);
+    let is_of_guest = log.guest().is_some() || claims.iter().all(has_let_expire);
+    let guests_claim = claims.first().filter(|_| is_of_guest);
 
-        let root = match pin.pin_type {
-            // Parts count with their root. Those of a failed upload have none, and are garbage.
-            PinType::Shard | PinType::ClusterDag => return None,
-            PinType::Meta => pin.reference?,
-            // She has not paid for the blocks below a direct pin.
-            _ if is_of_guest && pin.max_depth == 0 => return None,
-            _ => pin.cid,
-        };
+    let root = match pin.pin_type {
+        // Parts count with their root. Those of a failed upload have none, and are garbage.
+        PinType::Shard | PinType::ClusterDag => return None,
+        PinType::Meta => pin.reference?,
+        // She has not paid for the blocks below a direct pin.
+        _ if is_of_guest && pin.max_depth == 0 => return None,
+        _ => pin.cid,
+    };
 
-        let stated_bytes = record.file.as_ref().and_then(|file| file.dag_size);
-        let n_bytes = match guests_claim.map(|claim| claim.size) {
-            Some(ClaimSize::Measured(n_bytes)) => n_bytes,
-            _ => stated_bytes.unwrap_or(PLACEHOLDER_BYTES),
-        };
-        Some(Self {
-            root,
-            removed_at,
-            guest: guests_claim.map(|claim| claim.party.clone()),
-            n_bytes,
-        })
-    }
+    let stated_bytes = record.file.as_ref().and_then(|file| file.dag_size);
+    let n_bytes = match guests_claim.map(|claim| claim.size) {
+        Some(ClaimSize::Measured(n_bytes)) => n_bytes,
+        _ => stated_bytes.unwrap_or(PLACEHOLDER_BYTES),
+    };
+    Some(TrashedDag {
+        root,
+        removed_at,
+        guest: guests_claim.map(|claim| claim.party.clone()),
+        n_bytes,
+    })
 }

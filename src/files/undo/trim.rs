@@ -162,6 +162,7 @@ impl Undo {
         for position in oldest {
             let Some(cid) = position.cid() else { continue };
             let log = log.clone();
+            // An unknown result keeps the record, because an offline daemon may have the content.
             if let Some(record) = self.read(move |view| log.get(view, &cid)).await?
                 && self.look_for_root(&record.pin).await == ContentState::Missing
             {

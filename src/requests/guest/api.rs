@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_api::acknowledgement::Notice;
-use cluster_api::listing;
-use cluster_api::listing::{Confirmations, PinsetOutline};
+use cluster_api::listing::{self, Confirmations, PinsetOutline};
 use cluster_api::{
     Access, ClusterApi, DaemonResponse, Error, FetchLimits, FetchProgress, Files, Import, Items,
     MfsWrite, Operations, PinRequest, Requester, Result, Upload,
@@ -17,8 +16,7 @@ use cluster_types::{
     IpfsRepoStat, Metric, Page, Party, PeerId, Pin, PinOptions, PinQuery, PinTypes, Privacy,
     Purpose, ReplicaCount, Shortlist, TrackerStatus, Version, parse_cid,
 };
-use futures::stream;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use macros::outline_futures;
 use peer::membership::PING;
 
@@ -48,16 +46,17 @@ impl ClusterApi for Guest {
 
     fn reporting_to(self: Arc<Self>, notice: Notice) -> Arc<dyn ClusterApi> {
         let mut guest = Arc::unwrap_or_clone(self);
-        guest.0.caller.notice = notice;
+        guest.0.report_to(notice);
         Arc::new(guest)
     }
 
+    /// The servers ask the handle of the whole cluster for this, and for the peer's trust.
     fn admission(&self) -> Option<Arc<Admission>> {
-        self.0.admission()
+        None
     }
 
     fn is_untrusted(&self) -> bool {
-        self.0.is_untrusted()
+        false
     }
 
     async fn admit_pins(&self, cids: &[Cid]) -> usize {
@@ -114,6 +113,7 @@ impl ClusterApi for Guest {
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        // This fails for the pins of others as for absent ones. She only releases her own claim.
         let pin = self.allocation_for_write(cid).await?;
         if !self.dismiss_refusal(cid).await? {
             self.0.release_pin(cid, Requester::User).await?;

@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_api::ClusterApi as _;
-use cluster_api::{Error, Files, Items, NameApi, PublicHosts, Result};
+use cluster_api::{ClusterApi as _, Error, Files, Items, NameApi, PublicHosts, Result};
 use cluster_types::go::time::Duration;
 use cluster_types::{
     Cid, ContentEntry, ContentFormat, ContentPath, FileInfo, FilePin, FileQuery, MAX_COUNTED_PINS,
     MAX_PAGE_EXCESS_BYTES, Page, Pin, RemovedPin, RestoredPin, Shortlist, SpaceUsage,
 };
-use futures::future;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, future};
 use macros::outline_futures;
 
 use super::{Guest, refused};
@@ -93,8 +91,9 @@ impl Files for Guest {
         refused()
     }
 
+    /// A guest does not learn which sites and gateways the peer serves.
     fn public_hosts(&self) -> PublicHosts {
-        self.0.view().public_hosts()
+        PublicHosts::default()
     }
 
     async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {

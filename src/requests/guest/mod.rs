@@ -14,10 +14,9 @@ use std::sync::Arc;
 use cluster_api::{ClusterApi, Error, Items, Result};
 use cluster_types::{
     CLAIM_PREFIX, Cid, Claim, ClaimSize, GlobalPinInfo, MAX_PAGE_PINS, Party, Pin, PinInfoShort,
-    PinMode, PinOptions, PinQuery, PinSort, PinTypes,
+    PinMode, PinOptions, PinQuery, PinSort, PinType, PinTypes,
 };
-use futures::{StreamExt as _, TryStreamExt as _};
-use futures::{future, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use state::Cursor;
 
 use crate::Cluster;
@@ -93,6 +92,7 @@ impl Guest {
 
     fn claim_on(&self, pin: &Pin) -> Option<Claim> {
         let key = format!("{CLAIM_PREFIX}{}", self.0.caller.party);
+        // Most pins are not hers, and this spares decoding their claims.
         if !pin.options.metadata.as_ref()?.contains_key(&key) {
             return None;
         }

@@ -11,11 +11,11 @@ use cluster_types::{
     ReplicaReport, TrackerStatus,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use peer::writes::Request;
 use state::removed::Log;
 use tracing::debug;
 
 use super::Guest;
-use peer::writes::Request;
 
 /// Maximum number of refused pins in a list. The most recent ones are chosen.
 const MAX_LISTED_REFUSALS: usize = 1000;

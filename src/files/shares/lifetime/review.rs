@@ -1,15 +1,20 @@
-//! Brings the states of links and their claims in line with the pinset.
+//! Brings the states of shares and their claims in line with the pinset.
 //!
 //! Each step can be repeated, so any member takes it. Those that write pins are left to the member
-//! that is closest to the CID at first.
+//! that is closest to the CID at first. The others act after a delay in which nothing has changed.
+//! That is one delay for all steps, so the review has rounds, and no queue of turns.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::Result;
+use cluster_api::acknowledgement::Notice;
 use cluster_types::{Cid, PeerId, ShareRequest};
 use members::{PinsetSync, PinsetUse};
+use peer::Peer;
+use peer::tokens::Tokens;
+use peer::tokens::share::{Root, Share, mark_of};
 use placement::{Placement, n_closer};
 use tokio::time::sleep;
 use tracing::{debug, info};
@@ -18,9 +23,6 @@ use wire::tokens::{ShareEnding, ShareSource, ShareState};
 use super::super::holds::Hold;
 use super::{Shares, has_lost_name};
 use crate::names::publisher::now_micros;
-use peer::Peer;
-use peer::tokens::Tokens;
-use peer::tokens::share::{Root, Share, mark_of};
 
 /// Changes within this time are reviewed together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -32,22 +34,22 @@ pub(super) struct Review {
     peer: PeerId,
     placement: Placement,
     sync: Arc<PinsetSync>,
-    links: Arc<Shares>,
-    /// The IDs of the links whose steps were left to another member before the last delay.
+    shares: Arc<Shares>,
+    /// The IDs of the shares whose steps were left to another member before the last delay.
     overdue: HashSet<String>,
     /// The IDs of those whose steps the present round has left.
     left: HashSet<String>,
-    /// The IDs of the links whose pin or name this peer has had since its start.
+    /// The IDs of the shares whose pin or name this peer has had since its start.
     seen: HashSet<String>,
 }
 
 impl Review {
-    pub(super) fn new(peer: &Peer, links: &Arc<Shares>) -> Self {
+    pub(super) fn new(peer: &Peer, shares: &Arc<Shares>) -> Self {
         Self {
             peer: peer.id,
             placement: peer.placement.clone(),
             sync: Arc::clone(&peer.sync),
-            links: Arc::clone(links),
+            shares: Arc::clone(shares),
             overdue: HashSet::new(),
             left: HashSet::new(),
             seen: HashSet::new(),
@@ -55,15 +57,16 @@ impl Review {
     }
 
     pub(super) async fn run(mut self) {
-        let links = Arc::clone(&self.links);
+        let shares = Arc::clone(&self.shares);
+        // The program attaches the tokens after the start, and then reports a change.
         let tokens = loop {
-            match links.tokens.get() {
+            match shares.tokens.get() {
                 Some(tokens) => break tokens,
-                None => links.changed.notified().await,
+                None => shares.changed.notified().await,
             }
         };
         let mut token_changes = tokens.subscribe();
-        let mut name_changes = links.names.all.subscribe();
+        let mut name_changes = shares.names.all.subscribe();
         self.sync.synced().await;
 
         loop {
@@ -77,7 +80,7 @@ impl Review {
             self.overdue.clear();
             tokio::select! {
                 () = sleep(RETRY_DELAY), if is_unfinished => self.overdue.clone_from(&self.left),
-                () = links.changed.notified() => {}
+                () = shares.changed.notified() => {}
                 () = token_changes.changed() => {}
                 _ = name_changes.changed() => {}
             }
@@ -90,14 +93,15 @@ impl Review {
             return Ok(());
         }
 
-        let holds = self.links.holds.list().await?;
+        let holds = self.shares.holds.list().await?;
+        // A step that fails does not hold up the others.
         let mut result = self.adopt_all(tokens, &holds).await;
         result = result.and(self.end_orphans(tokens).await);
         result = result.and(self.apply_rollbacks(tokens).await);
         result.and(self.release_unneeded(tokens, &holds).await)
     }
 
-    /// Returns whether this peer should now write the pin of `cid` for a link.
+    /// Returns whether this peer should now write the pin of `cid` for a share.
     fn has_turn(&mut self, cid: &Cid, token_id: &str) -> bool {
         let members = self.placement.membership().live_members();
         let has_turn = n_closer(cid, &self.peer, &members) == 0 || self.overdue.contains(token_id);
@@ -107,23 +111,23 @@ impl Review {
         has_turn
     }
 
-    /// Gives a state to the links that an earlier release has stored.
+    /// Gives a state to the shares that an earlier release has stored.
     async fn adopt_all(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         let mut result = Ok(());
         let mut adopted = Vec::new();
-        for link in tokens.active_shares() {
-            if link.state.is_some() {
+        for share in tokens.active_shares() {
+            if share.state.is_some() {
                 continue;
             }
 
-            match self.derive_source(&link, holds).await {
+            match self.derive_source(&share, holds).await {
                 Ok(Some(source)) => {
                     let state = ShareState {
                         revision: 0,
                         ending: None,
                         source,
                     };
-                    adopted.push((link, state));
+                    adopted.push((share, state));
                 }
                 Ok(None) => {}
                 Err(cause) => result = Err(cause),
@@ -132,31 +136,35 @@ impl Review {
         result.and(tokens.set_share_states(adopted).await)
     }
 
-    /// Finds out what a link was shared from, and makes its claim if it needs one.
-    async fn derive_source(&mut self, link: &Share, holds: &[Hold]) -> Result<Option<ShareSource>> {
-        let Root::Cid(root) = link.root else {
-            return Ok(Some(link.source()));
+    /// Finds out what a share was shared from, and makes its claim if it needs one.
+    async fn derive_source(
+        &mut self,
+        share: &Share,
+        holds: &[Hold],
+    ) -> Result<Option<ShareSource>> {
+        let Root::Cid(root) = share.root else {
+            return Ok(Some(share.source()));
         };
-        if let Some(hold) = holds.iter().find(|hold| hold.token_id == link.token.id) {
-            let latest = self.links.latest_version(&hold.name).await?;
+        if let Some(hold) = holds.iter().find(|hold| hold.token_id == share.token.id) {
+            let latest = self.shares.latest_version(&hold.name).await?;
             return Ok(Some(ShareSource::Version {
                 name: hold.name.clone(),
                 content: hold.cid.to_string(),
                 stamp: latest.map_or(0, |(_, stamp)| stamp),
-                since: mark_of(self.links.names.get(&hold.name).await?.as_ref()),
+                since: mark_of(self.shares.names.get(&hold.name).await?.as_ref()),
             }));
         }
 
-        let Some(pin) = self.links.reader.get_submitted(&root).await? else {
+        let Some(pin) = self.shares.reader.get_submitted(&root).await? else {
             return Ok(None);
         };
-        let path = link.path_in(root);
+        let path = share.path_in(root);
         let mut content = root;
         if pin.has_versions() {
-            if !self.has_turn(&root, &link.token.id) {
+            if !self.has_turn(&root, &share.token.id) {
                 return Ok(None);
             }
-            content = self.links.content.find(&path).await?.unwrap_or(root);
+            content = self.shares.content.find(&path).await?.unwrap_or(root);
         }
 
         // A name outlasts a pin that somebody has added to keep one of its versions.
@@ -164,54 +172,63 @@ impl Review {
         let latest = pin.version_claims().max_by_key(|claim| claim.stamp);
         request.published_name = latest.map(|claim| claim.name).unwrap_or_default();
 
-        let links = &self.links;
-        let source = links.source_for(&request, &pin, content).await?;
+        let shares = &self.shares;
+        let source = shares.source_for(&request, &pin, content).await?;
         if let ShareSource::Version { name, .. } = &source {
-            links.holds.make(&link.token, name, content, &pin).await?;
+            let notice = Notice::default();
+            let held = shares
+                .holds
+                .make(&share.token, name, content, &pin, &notice);
+            held.await?;
         }
         Ok(Some(source))
     }
 
-    /// Ends the links whose pin or name is gone.
+    /// Ends the shares whose pin or name is gone.
     async fn end_orphans(&mut self, tokens: &Tokens) -> Result<()> {
-        let mut links = tokens.active_shares();
-        links.retain(|link| link.ending().is_none());
-        let ids: HashSet<&String> = links.iter().map(|link| &link.token.id).collect();
+        let mut shares = tokens.active_shares();
+        shares.retain(|share| share.ending().is_none());
+        let ids: HashSet<&String> = shares.iter().map(|share| &share.token.id).collect();
         self.seen.retain(|id| ids.contains(id));
 
         let mut orphans = Vec::new();
-        for link in links {
-            if self.find_loss(&link).await?.is_some() {
-                orphans.push(link);
+        for share in shares {
+            if self.find_loss(&share).await?.is_some() {
+                orphans.push(share);
             } else {
-                self.seen.insert(link.token.id);
+                self.seen.insert(share.token.id);
             }
         }
 
-        // A link can arrive before its pin, which any member may have.
-        let is_unseen = |link: &Share| !self.seen.contains(&link.token.id);
+        // A share can arrive before its pin, which any member may have.
+        let is_unseen = |share: &Share| !self.seen.contains(&share.token.id);
         if orphans.iter().any(is_unseen) && !self.has_changes_of_all().await {
-            for link in orphans.extract_if(.., |link| is_unseen(link)) {
-                debug!(target: "cluster", "the link {} waits for its pin", link.token.name);
-                self.left.insert(link.token.id);
+            for share in orphans.extract_if(.., |share| is_unseen(share)) {
+                debug!(target: "cluster", "the link {} waits for its pin", share.token.name);
+                self.left.insert(share.token.id);
             }
         }
         if orphans.is_empty() {
             return Ok(());
         }
 
+        // An ending is replicated to all members, so the loss is confirmed on a current pinset.
         self.sync.require(PinsetUse::Judge).await?;
-        self.links.reader.read_barrier().await?;
-        let holds = self.links.holds.list().await?;
+        self.shares.reader.read_barrier().await?;
+        let holds = self.shares.holds.list().await?;
 
         let mut ended = Vec::new();
-        for link in orphans {
+        for share in orphans {
             let awaits_adoption =
-                link.state.is_none() && holds.iter().any(|hold| hold.token_id == link.token.id);
-            if let Some(ending) = self.confirm_loss(&link).await?.filter(|_| !awaits_adoption) {
-                let name = &link.token.name;
+                share.state.is_none() && holds.iter().any(|hold| hold.token_id == share.token.id);
+            if let Some(ending) = self
+                .confirm_loss(&share)
+                .await?
+                .filter(|_| !awaits_adoption)
+            {
+                let name = &share.token.name;
                 info!(target: "cluster", "the link {name} ends, because its content was removed");
-                ended.push(link.with_ending(Some(ending)));
+                ended.push(share.with_ending(Some(ending)));
             }
         }
         tokens.set_share_states(ended).await
@@ -227,79 +244,79 @@ impl Review {
         self.sync.require_changes_of(&writers).await.is_ok()
     }
 
-    /// Returns the removal that a link has lost its content to, by the names that were announced.
-    async fn find_loss(&self, link: &Share) -> Result<Option<ShareEnding>> {
+    /// Returns the removal that a share has lost its content to, by the names that were announced.
+    async fn find_loss(&self, share: &Share) -> Result<Option<ShareEnding>> {
         let is_announced = |name: &String| {
-            let names = self.links.names.all.borrow();
-            !has_lost_name(link, names.get(name))
+            let names = self.shares.names.all.borrow();
+            !has_lost_name(share, names.get(name))
         };
-        if link.name().is_none_or(|name| is_announced(&name)) {
-            return self.find_lost_pin(link).await;
+        if share.name().is_none_or(|name| is_announced(&name)) {
+            return self.find_lost_pin(share).await;
         }
-        self.confirm_loss(link).await
+        self.confirm_loss(share).await
     }
 
     /// Like [`Self::find_loss`], by the pinset itself.
-    async fn confirm_loss(&self, link: &Share) -> Result<Option<ShareEnding>> {
-        if has_lost_name(link, self.links.name_of(link).await?.as_ref()) {
+    async fn confirm_loss(&self, share: &Share) -> Result<Option<ShareEnding>> {
+        if has_lost_name(share, self.shares.name_of(share).await?.as_ref()) {
             return Ok(Some(ShareEnding::Versions {
                 first: 0,
                 last: now_micros(),
             }));
         }
-        self.find_lost_pin(link).await
+        self.find_lost_pin(share).await
     }
 
-    async fn find_lost_pin(&self, link: &Share) -> Result<Option<ShareEnding>> {
-        let Some(anchor) = link.anchor() else {
+    async fn find_lost_pin(&self, share: &Share) -> Result<Option<ShareEnding>> {
+        let Some(anchor) = share.anchor() else {
             return Ok(None);
         };
 
-        let pin = self.links.reader.get_submitted(&anchor).await?;
-        let is_kept = pin.is_some_and(|pin| link.is_kept_by(&pin));
+        let pin = self.shares.reader.get_submitted(&anchor).await?;
+        let is_kept = pin.is_some_and(|pin| share.is_kept_by(&pin));
         Ok((!is_kept).then_some(ShareEnding::Pin))
     }
 
     async fn apply_rollbacks(&self, tokens: &Tokens) -> Result<()> {
-        let linked: HashSet<String> = tokens
+        let shared_names: HashSet<String> = tokens
             .active_shares()
             .iter()
             .filter_map(Share::name)
             .collect();
-        self.links
+        self.shares
             .applied_rollbacks
             .lock()
-            .retain(|name, _| linked.contains(name));
+            .retain(|name, _| shared_names.contains(name));
 
         let mut result = Ok(());
-        for name in &linked {
-            let found = self.links.names.all.borrow().get(name).cloned();
+        for name in &shared_names {
+            let found = self.shares.names.all.borrow().get(name).cloned();
             if let Some(found) = found {
-                result = result.and(self.links.apply_rollback(&found).await);
+                result = result.and(self.shares.apply_rollback(&found).await);
             }
         }
         result
     }
 
-    /// Releases the claims of links that have ended or were revoked. One whose link is unknown
+    /// Releases the claims of shares that have ended or were revoked. One whose share is unknown
     /// expires by itself.
     async fn release_unneeded(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         for hold in holds {
-            let Some(link) = tokens.link(&hold.token_id) else {
+            let Some(share) = tokens.link(&hold.token_id) else {
                 continue;
             };
 
-            let is_due = if link.token.revoked_at.is_some() {
+            let is_due = if share.token.revoked_at.is_some() {
                 self.has_turn(&hold.cid, &hold.token_id)
-            } else if link.ending().is_some() {
-                // A link that is being brought back gets its claim first, so all members wait.
+            } else if share.ending().is_some() {
+                // A share that is being brought back gets its claim first, so all members wait.
                 self.left.insert(hold.token_id.clone());
                 self.overdue.contains(&hold.token_id)
             } else {
                 false
             };
             if is_due {
-                self.links.holds.release(hold).await?;
+                self.shares.holds.release(hold).await?;
             }
         }
         Ok(())
