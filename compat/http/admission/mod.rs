@@ -8,7 +8,8 @@
 //!
 //! - A *principal* is a token, a user, a secret, or the address of an anonymous client. Each
 //!   [`Pool`] is shared fairly among principals.
-//! - The visitors of shares are one principal, except in their own pool, which is shared by address.
+//! - The visitors of shares are one principal, except in their own pool, which is shared by
+//!   address.
 //! - The task of a connection knows its client, so a pool finds the principal without an argument.
 //!   Work in any other task counts as the peer's own, and is never ended.
 //! - Work of a known size waits for a share of that size. An upload's share grows with what it

@@ -3,8 +3,8 @@
 use super::TooLong;
 use crate::go::quote::{quote, quote_char};
 
-/// A fault in one layer of an identifier's encoding. Where Go refuses the same input, the message is
-/// that of its library.
+/// A fault in one layer of an identifier's encoding. Where Go refuses the same input, the message
+/// is that of its library.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
