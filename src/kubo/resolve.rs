@@ -1,7 +1,7 @@
 //! The `resolve` command.
 
 use cluster_types::byte_text::query_escape;
-use cluster_types::go::path::ContentPath;
+use cluster_types::go::path::{ContentPath, InvalidPath};
 use cluster_types::go::quote::quote;
 use cluster_types::{Cid, parse_cid};
 use tracing::error;
@@ -44,7 +44,7 @@ impl Client {
 
         let resolved = parse(&reply.path.0).map_err(|cause| {
             error!(target: "ipfshttp", "invalid path in response: {cause}");
-            Error::Reply(cause.to_string())
+            Error::reply(cause)
         })?;
         resolved.root.ok_or_else(|| {
             let text = format!(
@@ -56,11 +56,6 @@ impl Client {
         })
     }
 }
-
-/// The reason why a text is not an IPFS or IPNS path.
-#[derive(Debug, thiserror::Error)]
-#[error("invalid path {0}")]
-struct InvalidPath(String);
 
 fn parse(text: &str) -> Result<ContentPath<'_, Cid>, InvalidPath> {
     ContentPath::parse(text, parse_cid).map_err(InvalidPath)

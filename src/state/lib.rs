@@ -89,3 +89,9 @@ pub enum Error {
         cause: String,
     },
 }
+
+impl From<cluster_types::QueryError> for Error {
+    fn from(cause: cluster_types::QueryError) -> Self {
+        Self::Query(cause.to_string())
+    }
+}

@@ -24,7 +24,7 @@ pub(super) fn find(criteria: &Criteria<'_>) -> Result<Option<Page<Pin>>, Error> 
         Some(order) => (order, files::prefix(order).to_vec()),
     };
 
-    let position = criteria.position().map_err(Error::Query)?;
+    let position = criteria.position()?;
     if position
         .as_ref()
         .is_some_and(|row| !row.starts_with(&prefix))

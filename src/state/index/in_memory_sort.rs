@@ -42,7 +42,7 @@ pub(super) fn by_file_name(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResul
         return Ok(None);
     }
 
-    let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
+    let mut shortlist = Shortlist::new(query)?;
     for row in rows {
         if let Some(pin) = by_file::pin_of(view, FileSort::FileName, &row)?
             && query.matches(&pin)
@@ -128,7 +128,7 @@ fn sort_matching_rows(
 
     references.sort_unstable();
     references.dedup();
-    let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
+    let mut shortlist = Shortlist::new(query)?;
     for reference in references {
         for pin in schema::pins_of(view, &reference)? {
             if query.matches(&pin) {

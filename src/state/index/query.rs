@@ -45,7 +45,7 @@ pub(crate) fn find(view: &dyn KvRead, query: &Criteria<'_>) -> Result<ScanResult
         return Ok(Some(page));
     }
 
-    let position = query.position().map_err(Error::Query)?;
+    let position = query.position()?;
     let order = query.order();
     let needs_index = query.finds_by_value() || order != PinSort::Cid;
     let is_ready = phase(view)? == Phase::Ready;
