@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_types::{
-    ContentPath, CreatedShare, CreatedToken, ListedToken, QuotaChange, Revocation, Scope,
-    ShareRequest, Token, TokenRequest,
+    ContentPath, CreatedShare, CreatedToken, ListedToken, QuotaChange, Revocation, ShareRequest,
+    Token, TokenRequest,
 };
 use futures::future::BoxFuture;
 

@@ -37,6 +37,27 @@ const MIN_ID_CHARS: usize = 46;
 /// The statuses of a pin that has failed, was lost, or whose state is unknown.
 pub const FAILED: TrackerStatus = TrackerStatus::ERROR.union(TrackerStatus::UNEXPECTEDLY_UNPINNED);
 
+/// The error of a pin that a lower Go cluster lists, but that does not count. Outbox rows store it,
+/// so it must never change.
+pub const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy \
+    has not pinned all of the content; if you have checked that another daemon there has, set \
+    pin_tracker.verify.trust_go_cluster on this peer";
+
+/// The words by which the embedded node's errors say why it cannot reach another daemon. They cross
+/// Kubo's API as text, and are matched in lower case.
+pub mod dial {
+    /// The node has banned the other daemon.
+    pub const BANNED: &str = "banned";
+    /// The encryption could not be set up.
+    pub const HANDSHAKE_FAILED: &str = "handshake failed";
+    /// The daemons are probably in different private networks.
+    pub const SWARM_KEY: &str = "swarm key";
+    /// A stream could not be opened in time.
+    pub const NO_ANSWER: &str = "no answer";
+    /// The node's configuration forbids the address.
+    pub const ADDRESS_FILTERS: &str = "address_filters";
+}
+
 /// The cause of a failure. The names of the variants appear in the REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
