@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
+use anyhow::{Result, anyhow, bail};
 use cluster_compat::testing::golden::record::{Ports, record};
 use cluster_compat::testing::golden::replay::Apis;
 use cluster_compat::testing::golden::{Api, Recording, Replay};
@@ -31,7 +32,7 @@ struct Args {
     files: Vec<String>,
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
+fn parse(mut words: impl Iterator<Item = String>) -> Result<Args> {
     let mut args = Args::default();
     while let Some(word) = words.next() {
         let api = match word.as_str() {
@@ -52,12 +53,12 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
                     .split_once('=')
                     .and_then(|(port, name)| Some((port.parse().ok()?, name)));
                 let (port, name) =
-                    pair.ok_or_else(|| format!("--port {value}: NUMBER=NAME is wanted"))?;
+                    pair.ok_or_else(|| anyhow!("--port {value}: NUMBER=NAME is wanted"))?;
                 args.ports.insert(port, name.to_owned());
                 continue;
             }
             other if other.starts_with('-') => {
-                return Err(format!("{other} is not known\n{USAGE}"));
+                bail!("{other} is not known\n{USAGE}");
             }
             file => {
                 args.files.push(file.to_owned());
@@ -67,7 +68,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         let value = words.next().unwrap_or_default();
         let addr: SocketAddr = value
             .parse()
-            .map_err(|error| format!("{word} {value}: {error}"))?;
+            .map_err(|error| anyhow!("{word} {value}: {error}"))?;
         args.apis.insert(api, addr);
     }
     let is_valid =
@@ -75,14 +76,14 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     if is_valid {
         Ok(args)
     } else {
-        Err(USAGE.to_owned())
+        Err(anyhow!(USAGE))
     }
 }
 
-async fn run(args: Args, command: &str) -> Result<bool, String> {
+async fn run(args: Args, command: &str) -> Result<bool> {
     let mut all_match = true;
     for file in &args.files {
-        let failed = |error: std::io::Error| format!("{file}: {error}");
+        let failed = |error: std::io::Error| anyhow!("{file}: {error}");
         if args.checks {
             let replay = Replay::load(Path::new(file), args.apis.clone()).map_err(failed)?;
             let replay = if args.all_steps {

@@ -12,6 +12,7 @@ info:
     cannot be read are refused on every route with a CID or a path. A trailing slash is answered by a redirect.
     With `Prefer: omissions`, the response header `X-Cluster-Omissions` names the offline members that were not asked, and
     says if the peer has not received the pinset, may lack the pins of a lost database, or knows no Raft leader.
+    With `Prefer: error-codes`, the header `X-Cluster-Failure` of an error response gives its code, such as `pin_not_found`.
 servers:
   - url: http://127.0.0.1:9094
   - { url: ".", description: "The address that serves this document, including the path prefix of a reverse proxy" }

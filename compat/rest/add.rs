@@ -4,11 +4,11 @@ mod lines;
 
 use cluster_api::rpc::add::rest_options;
 use cluster_api::server::ReplacesConfigured;
-use cluster_api::{self as api, Items, LocalBlocks, PREFERS_REASONS};
+use cluster_api::{self as api, Code, Existing, Import, Items, PREFERS_REASONS};
 use cluster_http::collected::CollectedArray;
 use cluster_http::multipart::Multipart;
 use cluster_http::relay::{Relay, STREAM_END, prefers};
-use cluster_http::respond::{self, Body, Response};
+use cluster_http::respond::{Body, Response};
 use cluster_types::go::json;
 use cluster_types::go::quote::quote;
 use cluster_types::{AddParams, ImportEvent, PinOptions};
@@ -20,14 +20,11 @@ use http::request::Parts;
 use http::{Response as HttpResponse, StatusCode};
 
 use self::lines::{Entry, Line};
-use super::error::{Failure, document};
+use super::error::{Failure, show_code};
 use super::{Answer, Call};
 
 /// Header that tells clients that results are streamed while the upload is read.
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
-
-/// Header that gives the code of a failure for which a client can offer a remedy.
-const X_CLUSTER_FAILURE: HeaderName = HeaderName::from_static("x-cluster-failure");
 
 /// Handles `POST /add`: imports the uploaded files into the cluster.
 pub(super) async fn add(call: Call) -> Answer {
@@ -35,20 +32,16 @@ pub(super) async fn add(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
     let mut params = AddParams::from_query(&call.query).map_err(Failure::bad_request)?;
-    let options = rest_options(&call.query, &mut params).map_err(Failure::bad_request)?;
+    let options = rest_options(&call.query, &mut params)?;
     cluster_api::resolve_allocations(&*call.api, &call.query, &mut params.options).await?;
 
     let is_streamed = params.stream_channels;
-    let upload = Box::new(upload);
-    let events = match call.query.get("existing") {
-        _ if !PinOptions::can_be_stored(&call.query) => {
-            api::import_unpinnable(&*call.api, params, options, upload)
-        }
-        "" | "replace" => call.api.import(params, options, upload),
-        "merge" => call
-            .api
-            .merge_import(params, options, LocalBlocks::IfAllocated, upload),
-        "keep" => call.api.import_keeping_options(params, options, upload),
+    let can_be_pinned = PinOptions::can_be_stored(&call.query);
+    let existing = match call.query.get("existing") {
+        _ if !can_be_pinned => Existing::Replace,
+        "" | "replace" => Existing::Replace,
+        "merge" => Existing::Merge,
+        "keep" => Existing::Keep,
         other => {
             let message = format!(
                 "parameter existing must be replace, merge or keep, not {}",
@@ -56,6 +49,17 @@ pub(super) async fn add(call: Call) -> Answer {
             );
             return Err(Failure::bad_request(message));
         }
+    };
+
+    let import = Import {
+        options,
+        existing,
+        ..Import::new(params)
+    };
+    let events = if can_be_pinned {
+        call.api.add(import, Box::new(upload))
+    } else {
+        api::import_unpinnable(&*call.api, import, Box::new(upload))
     };
 
     let mut outputs = api::space::explained_items(cluster, events);
@@ -130,16 +134,16 @@ async fn buffered(mut outputs: Items<ImportEvent>) -> Answer {
             }
             Err(error) if error.is_bad_request() => return Err(error.into()),
             Err(error) => {
-                let is_forbidden = error.status() == StatusCode::FORBIDDEN;
-                let status = if is_forbidden {
-                    error.status()
-                } else {
-                    StatusCode::INTERNAL_SERVER_ERROR
+                let status = match error.code {
+                    Code::Forbidden => StatusCode::FORBIDDEN,
+                    _ => StatusCode::INTERNAL_SERVER_ERROR,
                 };
-                let mut response = respond::document(status, document(status, &error.message));
-                if api::is_no_space(&error.message) {
-                    let code = HeaderValue::from_static("no_space");
-                    response.headers_mut().insert(X_CLUSTER_FAILURE, code);
+                let is_no_space = error.code.is_no_space();
+
+                let mut response = Failure { status, error }.into_response();
+                if is_no_space {
+                    // This one code is sent unasked. The web UI offers a remedy for it.
+                    show_code(&mut response, Code::NoSpace);
                 }
                 return Ok(response);
             }

@@ -36,5 +36,6 @@ pub(super) async fn allocation(call: Call) -> Answer {
 
 /// Handles `GET /backup`: streams a backup of the pinset.
 pub(super) async fn backup(call: Call) -> Answer {
-    Ok(respond::stream(call.api.backup(), document).await)
+    let items = call.api.operations()?.backup();
+    Ok(respond::stream(items, document).await)
 }

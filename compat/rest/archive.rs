@@ -1,8 +1,5 @@
 //! Handlers for the cluster's record of its archives: `/archive`.
 
-use std::sync::Arc;
-
-use cluster_api::{ArchiveApi, Error};
 use cluster_http::respond;
 use cluster_types::excerpt;
 use cluster_types::go::quote::quote;
@@ -14,15 +11,10 @@ use super::{Answer, Call};
 /// Maximum length of the ID of a run.
 const MAX_RUN_ID_BYTES: usize = 64;
 
-fn api(call: &Call) -> Result<Arc<dyn ArchiveApi>, Error> {
-    let message = "this peer keeps no record of archives";
-    call.api.archive().ok_or_else(|| Error::absent(message))
-}
-
 /// Handles `GET /archive`.
 pub(super) async fn state(call: Call) -> Answer {
-    let api = api(&call)?;
-    Ok(respond::json(StatusCode::OK, &api.state().await?))
+    let state = call.api.operations()?.archive_state().await?;
+    Ok(respond::json(StatusCode::OK, &state))
 }
 
 /// Handles `PUT /archive/runs/{run}`.
@@ -42,7 +34,6 @@ pub(super) async fn record_run(call: Call) -> Answer {
         )));
     }
 
-    let api = api(&call)?;
-    api.record_run(&id, is_good).await?;
+    call.api.operations()?.record_run(&id, is_good).await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }

@@ -6,7 +6,7 @@
 //!   trailers.
 
 use bytes::Bytes;
-use cluster_api::{self as api, ClusterApi, Code, Items};
+use cluster_api::{self as api, Code, Files, Items};
 use cluster_http::conn::Request;
 use cluster_http::mux;
 use cluster_http::range::{self, ByteRange};
@@ -75,7 +75,12 @@ async fn answer(call: Call) -> Answer {
         "" => return file(call, path, name).await,
         "ls" => return list(call, path).await,
         "stat" => {
-            let entry = call.api.content_stat(&path).await.map_err(failure)?;
+            let entry = call
+                .api
+                .files()?
+                .content_stat(&path)
+                .await
+                .map_err(failure)?;
             return Ok(respond::json(StatusCode::OK, &entry));
         }
         "tree" => return tree(call, path, name).await,
@@ -84,7 +89,7 @@ async fn answer(call: Call) -> Answer {
                 Some(selection) => selection.0.clone(),
                 None => vec![(name.clone(), path)],
             };
-            return zip(&*call.api, &entries, &name).await;
+            return zip(&*call.api.files()?, &entries, &name).await;
         }
         "tar" => (
             ContentFormat::Tar { name: name.clone() },
@@ -105,6 +110,7 @@ async fn answer(call: Call) -> Answer {
 
     let pieces = call
         .api
+        .files()?
         .content_read(&path, format)
         .await
         .map_err(failure)?;
@@ -121,11 +127,11 @@ async fn answer(call: Call) -> Answer {
 
 /// Responds with a ZIP file that is saved as `name`, with that extension.
 pub(super) async fn zip(
-    api: &dyn ClusterApi,
+    files: &dyn Files,
     entries: &[(Vec<u8>, ContentPath)],
     name: &[u8],
 ) -> Answer {
-    let pieces = api.content_zip(entries).await.map_err(failure)?;
+    let pieces = files.content_zip(entries).await.map_err(failure)?;
     let response = Response::new(body(pieces).await?);
 
     let stem = name.strip_suffix(b".zip").unwrap_or(name);
@@ -137,7 +143,12 @@ pub(super) async fn zip(
 async fn tree(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
     let from = position(call.query.get("from"))?;
 
-    let pieces = call.api.content_tree(&path, &from).await.map_err(failure)?;
+    let pieces = call
+        .api
+        .files()?
+        .content_tree(&path, &from)
+        .await
+        .map_err(failure)?;
     let response = Response::new(body(pieces).await?);
     Ok(attachment(response, CAR, &[&name[..], b".car"].concat()))
 }
@@ -181,8 +192,13 @@ fn position(text: &str) -> Result<Vec<u32>, Failure> {
 }
 
 async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
-    let entry = call.api.content_stat(&path).await.map_err(failure)?;
-    let response = file_range(&*call.api, &call.request, &path, &entry).await?;
+    let entry = call
+        .api
+        .files()?
+        .content_stat(&path)
+        .await
+        .map_err(failure)?;
+    let response = file_range(&*call.api.files()?, &call.request, &path, &entry).await?;
     if !response.status().is_success() {
         return Ok(response);
     }
@@ -191,7 +207,7 @@ async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
 
 /// Responds with the part of a file that a request asks for. The caller adds the media type.
 pub(super) fn file_range<'a>(
-    api: &'a dyn ClusterApi,
+    files: &'a dyn Files,
     request: &Request,
     path: &'a ContentPath,
     entry: &'a ContentEntry,
@@ -201,7 +217,7 @@ pub(super) fn file_range<'a>(
     let is_head = request.method() == Method::HEAD;
 
     async move {
-        entry.require_file().map_err(Failure::bad_request)?;
+        entry.require_file()?;
         let Some(part) = part else {
             let status = StatusCode::RANGE_NOT_SATISFIABLE;
             let refusal = |message: &str| respond::document(status, document(status, message));
@@ -215,7 +231,7 @@ pub(super) fn file_range<'a>(
                 offset: part.range.start,
                 length: Some(part.range.end - part.range.start),
             };
-            body(api.content_read(path, format).await.map_err(failure)?).await?
+            body(files.content_read(path, format).await.map_err(failure)?).await?
         };
 
         let mut response = part.into_response(body);
@@ -232,7 +248,8 @@ async fn list(call: Call, path: ContentPath) -> Answer {
 
     let entries = call
         .api
-        .content_list_from(&path, offset)
+        .files()?
+        .content_list(&path, offset)
         .await
         .map_err(failure)?
         .take(limit);
@@ -323,7 +340,7 @@ pub(super) fn attachment(
 
 pub(super) fn failure(error: api::Error) -> Failure {
     if error.code == Code::Denied {
-        Failure::gone(error.message)
+        Failure::gone(error)
     } else {
         error.into()
     }

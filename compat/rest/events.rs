@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_api::PublicHosts;
 use cluster_api::access::Caller;
+use cluster_api::{Error, PublicHosts};
 use cluster_http::respond::{self, Body, Subscription};
 use cluster_types::go::quote::quote;
 use cluster_types::{About, Event, EventBatch, EventFilter, EventForm, EventKind};
@@ -45,7 +45,7 @@ struct AboutResponse {
     /// Whether the caller's token has the scope `own`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     own: bool,
-    /// Whether the peer has an address for links that other machines can reach.
+    /// Whether the peer has an address for shares that other machines can reach.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     has_link_address: bool,
     /// The scope of the caller's token, if the request has one.
@@ -63,28 +63,23 @@ struct AboutResponse {
 /// Handles `GET /about`: returns facts about this peer from which a user interface decides which
 /// actions to offer.
 pub(super) async fn about(call: Call) -> Answer {
-    let token = match Caller::of(&call.request) {
-        Some(Caller::Token(session)) => Some(&session.token),
-        _ => None,
-    };
+    let session = Caller::session(&call.request);
+    let token = session.map(|session| &session.token);
     let scope = token.map(|token| token.scope.as_str());
     let may_add = token.filter(|token| token.scope == cluster_types::Scope::Add);
     let party = may_add.map(cluster_types::Party::of_token);
-    let hosts = call
-        .cluster()
-        .file_info()
-        .map(|files| files.public_hosts())
-        .unwrap_or_default();
+    // A guest is refused this, and cannot create shares.
+    let access = call.api.access();
 
     let about = AboutResponse {
         scope,
         party,
-        hosts,
+        hosts: call.public_hosts(),
         privacy: call.api.privacy(),
         peer: call.api.about().await?,
         build: cluster_types::build(),
-        own: call.api.is_limited_to_own_pins(),
-        has_link_address: call.api.links().is_some_and(|links| links.has_address()),
+        own: session.is_some_and(|session| session.is_guest),
+        has_link_address: access.is_ok_and(|access| access.has_share_address()),
     };
     Ok(respond::json(StatusCode::OK, &about))
 }
@@ -110,7 +105,7 @@ pub(super) async fn events(call: Call) -> Answer {
 
     // `EventSource` reconnects to its original URL, so the header is newer than the parameter and
     // takes precedence.
-    let feed = call.api.events(resumed.or(requested)).await?;
+    let feed = call.api.operations()?.events(resumed.or(requested)).await?;
 
     // If the requested events are no longer available, a client that sent `Last-Event-ID` gets a
     // `missed` event instead of an error, because `EventSource` stops reconnecting after an HTTP
@@ -119,11 +114,11 @@ pub(super) async fn events(call: Call) -> Answer {
         && resumed.is_none()
         && let Some(requested) = requested
     {
-        return Err(Failure::gone(format!(
+        return Err(Failure::gone(Error::absent(format!(
             "the events after {requested} are no longer stored; read the current state and \
              resume after {}",
             feed.after
-        )));
+        ))));
     }
 
     let kind = if feed.is_gone {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Error, FileInfoApi, Items};
+use cluster_api::{Error, Items};
 use cluster_http::respond;
 use cluster_types::go::quote::quote;
 use cluster_types::{
@@ -20,13 +20,6 @@ use super::{Answer, Call};
 /// Maximum number of CIDs in the parameter `cids`.
 const MAX_CIDS: usize = 100;
 
-/// Returns the API. An implementation without it responds like a peer that lacks the routes.
-fn api(call: &Call) -> Result<Arc<dyn FileInfoApi>, Error> {
-    call.api
-        .file_info()
-        .ok_or_else(|| Error::absent("not found"))
-}
-
 /// Handles `GET /files`: lists pins with their sizes, kinds and file names.
 pub(super) async fn list(call: Call) -> Answer {
     let types = PinTypes::parse(call.query.get("filter"))
@@ -38,7 +31,7 @@ pub(super) async fn list(call: Call) -> Answer {
         return of_cids(&call, &query).await;
     }
 
-    let api = api(&call)?;
+    let api = call.api.files()?;
     if query.pins.limit.is_some() {
         let page = api.find_files(query).await?;
         return Ok(page_response(stream::iter(page.items).map(Ok).boxed(), page.next).await);
@@ -82,7 +75,7 @@ async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
     };
     let cids: Vec<Cid> = texts.into_iter().map(parse).collect::<Result<_, _>>()?;
 
-    let api = api(call)?;
+    let api = call.api.files()?;
     let n_at_a_time = call.api.admit_pins(&cids).await;
     let batches = stream::iter(cids).chunks(n_at_a_time).then(move |cids| {
         let api = Arc::clone(&api);
@@ -101,7 +94,8 @@ fn items_of(
 /// Handles `GET /files/{hash}`: returns one pin with its size, kind and file name.
 pub(super) async fn one(call: Call) -> Answer {
     let cid = cid(&call)?;
-    Ok(respond::json(StatusCode::OK, &api(&call)?.file(cid).await?))
+    let file = call.api.files()?.file(cid).await?;
+    Ok(respond::json(StatusCode::OK, &file))
 }
 
 /// Handles `PUT /files/{hash}`: replaces the file names of a pin.
@@ -132,7 +126,7 @@ pub(super) async fn rename(call: Call) -> Answer {
         )));
     }
 
-    let renamed = api(&call)?.set_file_names(cid, &names).await?;
+    let renamed = call.api.operations()?.set_file_names(cid, &names).await?;
     Ok(respond::json(StatusCode::OK, &renamed))
 }
 
@@ -148,6 +142,6 @@ pub(super) async fn capacity(call: Call) -> Answer {
         })?),
     };
 
-    let capacity = api(&call)?.capacity(replicas).await?;
+    let capacity = call.api.operations()?.capacity(replicas).await?;
     Ok(respond::json(StatusCode::OK, &capacity))
 }

@@ -48,7 +48,8 @@ pub(super) async fn change(call: Call) -> Answer {
     resolve_allocations(&*api, &query, &mut wanted.options).await?;
 
     let name = params.get("name");
-    let changed = api.names()?.change_folder(name, wanted, upload).await?;
+    let names = api.files()?.names()?;
+    let changed = names.change_folder(name, wanted, upload).await?;
     Ok(respond::json(StatusCode::OK, &changed))
 }
 
@@ -61,7 +62,7 @@ pub(super) async fn versions(call: Call) -> Answer {
         .then(|| FolderMoment::parse(query.get("at"), Time::now()));
     let moment = moment.transpose().map_err(Failure::bad_request)?;
 
-    let names = call.api.names()?;
+    let names = call.names()?;
     let name = call.params.get("name");
     let found = names.path_versions(name, query.get("path"), moment).await?;
     Ok(respond::json(StatusCode::OK, &found))
@@ -69,7 +70,7 @@ pub(super) async fn versions(call: Call) -> Answer {
 
 /// Handles `GET /names/{name}/removed`: lists the removed paths that can be brought back.
 pub(super) async fn removed(call: Call) -> Answer {
-    let names = call.api.names()?;
+    let names = call.names()?;
     let found = names.removed_paths(call.params.get("name")).await?;
     Ok(respond::json(StatusCode::OK, &found))
 }
@@ -80,7 +81,7 @@ pub(super) async fn purge(call: Call) -> Answer {
     refuse_unknown(query, &["path", "recursive"])?;
     let is_recursive = switch(query, "recursive")?;
 
-    let names = call.api.names()?;
+    let names = call.names()?;
     let name = call.params.get("name");
     let changed = names
         .purge_path(name, query.get("path"), is_recursive)
@@ -130,7 +131,7 @@ fn upload_of(query: &Query, request: Request) -> Result<FolderUpload, Failure> {
     })?;
 
     let mut params = AddParams::from_query(query).map_err(Failure::bad_request)?;
-    let options = rest_options(query, &mut params).map_err(Failure::bad_request)?;
+    let options = rest_options(query, &mut params)?;
     Ok(FolderUpload::new(params, options, Box::new(files)))
 }
 

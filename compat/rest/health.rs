@@ -7,7 +7,7 @@ use cluster_types::{HealthReport, Summary};
 use http::StatusCode;
 use serde::Serialize;
 
-use super::error::{document, unlogged_document};
+use super::error::{Failure, document, unlogged_document};
 use super::{Answer, Call};
 
 /// Handles `GET /health`, a liveness check that always responds with 204.
@@ -18,21 +18,18 @@ pub(super) async fn alive(_: Call) -> Answer {
 /// Handles `GET /health/ready`, a readiness check that responds with 204 or 503. A 503 is not
 /// logged as an error, because probes repeat every few seconds.
 pub(super) async fn ready(call: Call) -> Answer {
-    let Err(reason) = call.api.check_ready().await else {
+    let Err(error) = call.api.operations()?.check_ready().await else {
         return Ok(respond::empty_json(StatusCode::NO_CONTENT));
     };
 
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    Ok(respond::document(
-        status,
-        unlogged_document(status, &reason.message),
-    ))
+    Ok(Failure { status, error }.respond_with(unlogged_document))
 }
 
 /// Handles `POST /health/assume-synced`: makes a peer that has never received the pinset treat its
 /// own as complete.
 pub(super) async fn assume_synced(call: Call) -> Answer {
-    call.api.assume_synced().await?;
+    call.api.operations()?.assume_synced().await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
@@ -55,16 +52,15 @@ pub(super) async fn bandwidth(call: Call) -> Answer {
 
 /// Handles `GET /health/raft`: returns the state of the Raft log and membership.
 pub(super) async fn raft(call: Call) -> Answer {
-    let health = call.api.raft_health().await?;
+    let health = call.api.operations()?.raft_health().await?;
     Ok(respond::json(StatusCode::OK, &health))
 }
 
 /// Handles `GET /health/summary`: returns the cluster's health and the peer's key figures in one
 /// document. An implementation of the API that offers only one of the two responds with that one.
 pub(super) async fn summary(call: Call) -> Answer {
-    let archive = call.api.archive();
-    let archived_at = async { archive?.archived_at().await };
-    let (health, archived_at) = tokio::join!(call.api.diagnose(), archived_at);
+    let operations = call.api.operations()?;
+    let (health, archived_at) = tokio::join!(operations.diagnose(), operations.archived_at());
 
     let health = match health {
         Ok(mut report) => {
@@ -75,7 +71,7 @@ pub(super) async fn summary(call: Call) -> Answer {
             report
         }
         Err(error) if error.is_not_found() => {
-            let summary = call.api.summary().await.map_err(|_| error)?;
+            let summary = operations.summary().await.map_err(|_| error)?;
             return Ok(respond::json(StatusCode::OK, &summary));
         }
         Err(error) => return Err(error.into()),
@@ -89,7 +85,7 @@ pub(super) async fn summary(call: Call) -> Answer {
         errors,
         next_recover,
         pins: _,
-    }) = call.api.summary().await
+    }) = operations.summary().await
     else {
         return Ok(respond::json(StatusCode::OK, &health));
     };
@@ -122,14 +118,16 @@ struct SummaryDocument {
 /// Handles `GET /health/audit`: compares each pin's actual replicas with the required ones.
 pub(super) async fn audit(call: Call) -> Answer {
     let include_healthy = call.flag("all")?;
-    Ok(respond::stream(call.api.audit(include_healthy), document).await)
+    let items = call.api.operations()?.audit(include_healthy);
+    Ok(respond::stream(items, document).await)
 }
 
 /// Handles `GET /health/activity`: lists the running and queued pin operations of one peer or of
 /// all.
 pub(super) async fn activity(call: Call) -> Answer {
     let peer = call.query.get("peer").to_owned();
-    Ok(respond::stream(call.api.activity(peer), document).await)
+    let items = call.api.operations()?.activity(peer);
+    Ok(respond::stream(items, document).await)
 }
 
 /// Handles `GET /monitor/metrics`: lists the names of the known metrics.
@@ -146,9 +144,11 @@ pub(super) async fn metrics(call: Call) -> Answer {
 
 /// Handles `POST /ipfs/gc`: runs garbage collection on the IPFS daemons.
 pub(super) async fn repo_gc(call: Call) -> Answer {
-    let report = match call.api.usage() {
-        Some(usage) if call.flag("freed")? => usage.empty_trash(call.is_local()).await?,
-        _ => call.api.collect_garbage(call.is_local()).await?,
+    let operations = call.api.operations()?;
+    let report = if call.flag("freed")? {
+        operations.empty_trash(call.is_local()).await?
+    } else {
+        operations.collect_garbage(call.is_local()).await?
     };
     Ok(respond::json(StatusCode::OK, &report))
 }

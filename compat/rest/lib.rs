@@ -39,12 +39,12 @@ mod usage;
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster_api::ClusterApi;
 use cluster_api::access::{Caller, Permission};
 use cluster_api::auth;
 use cluster_api::omissions::OmissionMarker;
 pub use cluster_api::server::Error;
 use cluster_api::server::{self, Server, Site};
+use cluster_api::{ClusterApi, NameApi, PublicHosts};
 use cluster_config::HttpApi;
 use cluster_http::conn::{Layer, Request};
 use cluster_http::log::Facility;
@@ -93,6 +93,16 @@ impl Call {
             Some(whole) => Arc::clone(&whole.0),
             None => Arc::clone(&self.api),
         }
+    }
+
+    fn names(&self) -> cluster_api::Result<Arc<dyn NameApi>> {
+        self.api.files()?.names()
+    }
+
+    /// Returns the host names under which the peer serves content, which every caller may know.
+    fn public_hosts(&self) -> PublicHosts {
+        let files = self.cluster().files();
+        files.map(|files| files.public_hosts()).unwrap_or_default()
     }
 
     /// Returns the CID in the URL path, if the request is about one pin.
@@ -475,7 +485,7 @@ pub fn server(
     others: OtherServers,
 ) -> Result<Server, Error> {
     let cluster = Some(Arc::clone(&api));
-    let links = Some(shares::handler(Arc::clone(&api)));
+    let shares = Some(shares::handler(Arc::clone(&api)));
     let site = Site {
         facility: Facility::RestApi,
         routes: &ROUTES,
@@ -484,7 +494,8 @@ pub fn server(
         front,
     };
 
-    Server::new(config, base_dir, site, cluster, permissions(), links)
+    let server = Server::new(config, base_dir, site, cluster, permissions(), shares)?;
+    Ok(server.layered(error::code_layer))
 }
 
 /// Runs the handler of `endpoint` with the view of the cluster that the caller is allowed.

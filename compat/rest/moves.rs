@@ -12,21 +12,29 @@ use super::{Answer, Call};
 /// Handles `POST /peers/{peer}/drain`: starts moving all pins off the peer.
 pub(super) async fn drain(call: Call) -> Answer {
     let to = non_empty(call.query.get("to"));
-    let drain = call.api.drain(call.params.get("peer"), to).await?;
+    let drain = call
+        .api
+        .operations()?
+        .drain(call.params.get("peer"), to)
+        .await?;
     Ok(respond::json(StatusCode::OK, &drain))
 }
 
 /// Handles `DELETE /peers/{peer}/drain`: stops moving pins off the peer and lets it receive new
 /// ones.
 pub(super) async fn undrain(call: Call) -> Answer {
-    call.api.undrain(call.params.get("peer")).await?;
+    call.api
+        .operations()?
+        .undrain(call.params.get("peer"))
+        .await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
 /// Handles `GET /peers/drained`: lists the peers that get no new pins and whose pins move to other
 /// peers.
 pub(super) async fn drained(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.drains().await?))
+    let drains = call.api.operations()?.drains().await?;
+    Ok(respond::json(StatusCode::OK, &drains))
 }
 
 /// Handles `POST /pins/{hash}/move`: moves one replica of the pin to another peer.
@@ -39,7 +47,7 @@ pub(super) async fn move_pin(call: Call) -> Answer {
     };
     let from = non_empty(call.query.get("from"));
 
-    let moved = call.api.move_pin(cid, to, from).await?;
+    let moved = call.api.operations()?.move_pin(cid, to, from).await?;
     Ok(respond::json(StatusCode::OK, &moved))
 }
 
@@ -51,7 +59,7 @@ pub(super) async fn rebalance(call: Call) -> Answer {
         text => Some(parse_max_bytes(text)?),
     };
 
-    let moves = call.api.rebalance(is_dry_run, max_bytes);
+    let moves = call.api.operations()?.rebalance(is_dry_run, max_bytes);
     Ok(respond::stream(moves, document).await)
 }
 
@@ -66,7 +74,8 @@ fn parse_max_bytes(text: &str) -> Result<u64, Failure> {
 
 /// Handles `GET /moves`: reports the progress of replica moves between peers.
 pub(super) async fn progress(call: Call) -> Answer {
-    Ok(respond::json(StatusCode::OK, &call.api.moves().await?))
+    let moves = call.api.operations()?.moves().await?;
+    Ok(respond::json(StatusCode::OK, &moves))
 }
 
 /// Handles `DELETE /moves` and `DELETE /moves/{hash}`: cancels all replica moves, or the move of
@@ -79,7 +88,7 @@ pub(super) async fn cancel(call: Call) -> Answer {
         Some(cid)
     };
 
-    let cancelled = call.api.cancel_moves(cid).await?;
+    let cancelled = call.api.operations()?.cancel_moves(cid).await?;
     Ok(respond::json(StatusCode::OK, &cancelled))
 }
 
@@ -87,13 +96,13 @@ pub(super) async fn cancel(call: Call) -> Answer {
 /// off.
 pub(super) async fn set_maintenance(call: Call, is_on: bool) -> Answer {
     let peer = call.params.get("peer");
-    let maintenance = call.api.set_maintenance(peer, is_on).await?;
+    let maintenance = call.api.operations()?.set_maintenance(peer, is_on).await?;
     Ok(respond::json(StatusCode::OK, &maintenance))
 }
 
 /// Handles `GET /peers/maintenance`: lists the peers that are in maintenance mode.
 pub(super) async fn maintenance(call: Call) -> Answer {
-    let peers = call.api.maintenance().await?;
+    let peers = call.api.operations()?.maintenance().await?;
     Ok(respond::json(StatusCode::OK, &peers))
 }
 
@@ -104,9 +113,9 @@ pub(super) async fn safe_to_stop(call: Call) -> Answer {
     let peer = call.params.get("peer").to_owned();
 
     let pins = if call.flag("last-replicas")? {
-        call.api.last_replicas(peer)
+        call.api.operations()?.last_replicas(peer)
     } else {
-        call.api.safe_to_stop(peer)
+        call.api.operations()?.safe_to_stop(peer)
     };
     let pins = pins
         .try_filter(move |pin| future::ready(!(allows_shortfall && pin.is_tolerable_shortfall())));

@@ -1,5 +1,6 @@
 //! Handlers that publish, list, roll back and remove names (`/names`).
 
+use cluster_api::access::Caller;
 use cluster_api::rpc::add::rest_options;
 use cluster_api::{Publication, resolve_allocations};
 use cluster_http::multipart::Multipart;
@@ -9,15 +10,17 @@ use cluster_types::{AddParams, MAX_KEEP, NOT_UTF8, Pin, PinOptions, PublishedNam
 use http::StatusCode;
 use serde::Serialize;
 
-use super::error::Failure;
+use super::error::{Failure, unlogged_document};
 use super::{Answer, Call};
 
 /// Handles `GET /names`: lists the names with their versions. A token that is limited to names sees
 /// only those.
 pub(super) async fn list(call: Call) -> Answer {
-    let mut names = call.api.names()?.list().await?;
-    let allowed = call.api.publishable_names();
-    names.retain(|found| allowed.is_empty() || allowed.contains(&found.name));
+    let mut names = call.names()?.list().await?;
+    if let Some(session) = Caller::session(&call.request) {
+        let allowed = &session.publishable_names;
+        names.retain(|found| allowed.is_empty() || allowed.contains(&found.name));
+    }
     Ok(respond::json(StatusCode::OK, &names))
 }
 
@@ -33,20 +36,15 @@ struct NameResponse {
 
 /// Handles `GET /names/{name}`: returns one name with its versions and its hosts on this peer.
 pub(super) async fn get(call: Call) -> Answer {
-    let published = match call.api.names()?.get(call.params.get("name")).await {
+    let published = match call.names()?.get(call.params.get("name")).await {
         // Clients ask this about every name of a pin, so the answer is not logged as an error.
-        Err(error) if error.status() == StatusCode::NOT_FOUND => {
-            let document = super::error::unlogged_document(error.status(), &error.message);
-            return Ok(respond::document(error.status(), document));
+        Err(error) if error.is_not_found() => {
+            return Ok(Failure::from(error).respond_with(unlogged_document));
         }
         found => found?,
     };
 
-    let mut sites = call
-        .cluster()
-        .file_info()
-        .map(|files| files.public_hosts().sites)
-        .unwrap_or_default();
+    let mut sites = call.public_hosts().sites;
     sites.retain(|_, name| *name == published.name);
     let hosts = sites.into_keys().collect();
 
@@ -90,7 +88,7 @@ pub(super) async fn publish(call: Call) -> Answer {
     let content = if query.contains("cid") {
         let text = query.get("cid");
         let cid = if text.starts_with("/ipns/") {
-            api.resolve_afresh(text).await?
+            api.operations()?.resolve_afresh(text).await?
         } else {
             parse_cid(text).map_err(|cause| {
                 Failure::bad_request(format!("parameter cid is {}: {cause}", quote(text)))
@@ -106,16 +104,14 @@ pub(super) async fn publish(call: Call) -> Answer {
             Failure::bad_request(format!("send files or the parameter cid: {cause}"))
         })?;
         let mut add = AddParams::from_query(&query).map_err(Failure::bad_request)?;
-        let options = rest_options(&query, &mut add).map_err(Failure::bad_request)?;
+        let options = rest_options(&query, &mut add)?;
 
         resolve_allocations(&*api, &query, &mut add.options).await?;
         Publication::Upload(Box::new(add), options, Box::new(upload))
     };
 
-    let published = api
-        .names()?
-        .publish(params.get("name"), keep, content)
-        .await?;
+    let names = api.files()?.names()?;
+    let published = names.publish(params.get("name"), keep, content).await?;
     Ok(respond::json(StatusCode::OK, &published))
 }
 
@@ -124,7 +120,7 @@ pub(super) async fn rollback(call: Call) -> Answer {
     let version = version(&call)?;
     let name = call.params.get("name");
 
-    let rolled_back = call.api.names()?.rollback(name, version).await?;
+    let rolled_back = call.names()?.rollback(name, version).await?;
     Ok(respond::json(StatusCode::OK, &rolled_back))
 }
 
@@ -133,7 +129,7 @@ pub(super) async fn remove(call: Call) -> Answer {
     let version = version(&call)?;
     let name = call.params.get("name");
 
-    let removed = call.api.names()?.remove(name, version).await?;
+    let removed = call.names()?.remove(name, version).await?;
     Ok(respond::json(StatusCode::OK, &removed))
 }
 

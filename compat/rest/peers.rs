@@ -32,7 +32,7 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Handles `GET /peers/missing`: lists the members that have stopped sending pings.
 pub(super) async fn missing(call: Call) -> Answer {
-    let missing = call.api.missing_peers().await?;
+    let missing = call.api.operations()?.missing_peers().await?;
     Ok(respond::json(StatusCode::OK, &missing))
 }
 
@@ -67,7 +67,7 @@ pub(super) async fn remove(call: Call) -> Answer {
 
     // Go ignores the query, so no value is an error.
     if call.query.get("force") == "true" {
-        call.api.force_peer_rm(peer).await?;
+        call.api.operations()?.force_peer_rm(peer).await?;
     } else {
         call.api.peer_rm(peer).await?;
     }
@@ -76,7 +76,10 @@ pub(super) async fn remove(call: Call) -> Answer {
 
 /// Handles `POST /peers/{peer}/admit`: lets the members accept a removed peer again.
 pub(super) async fn admit(call: Call) -> Answer {
-    call.api.admit_peer(call.params.get("peer")).await?;
+    call.api
+        .operations()?
+        .admit_peer(call.params.get("peer"))
+        .await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
@@ -128,7 +131,7 @@ pub(super) async fn restore_mfs(call: Call) -> Answer {
         ));
     }
 
-    let restored = call.api.restore_mfs(peer).await?;
+    let restored = call.api.operations()?.restore_mfs(peer).await?;
     Ok(respond::json(StatusCode::OK, &restored))
 }
 

@@ -4,7 +4,7 @@
 use cluster_api::access::Caller;
 use cluster_api::{self as api, ClusterApi, resolve_allocations};
 use cluster_http::respond;
-use cluster_types::go::path::ContentPath;
+use cluster_types::go::path::{ContentPath, InvalidPath};
 use cluster_types::{
     Cid, Claim, NOT_UTF8, Party, Pin, PinEdit, PinMode, PinOptions, excerpt, parse_cid,
 };
@@ -72,7 +72,7 @@ pub(super) async fn edit(call: Call) -> Answer {
     check_utf8(&call)?;
 
     let (expire_at, factors) = edit.requested();
-    let pin = call.api.edit(cid, edit).await?;
+    let pin = call.api.operations()?.edit(cid, edit).await?;
     let overruled = pin.overruled(expire_at, factors);
     Ok(written(pin, overruled))
 }
@@ -81,7 +81,7 @@ pub(super) async fn edit(call: Call) -> Answer {
 pub(super) async fn unpin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let pin = if is_takedown(&call)? {
-        call.api.take_down(cid).await?
+        call.api.operations()?.take_down(cid).await?
     } else {
         call.api.unpin(cid).await?
     };
@@ -139,7 +139,7 @@ pub(super) async fn unpin_path(call: Call) -> Answer {
     let (path, _) = path_target(&call)?;
     let pin = if is_takedown(&call)? {
         let cid = call.api.resolve(&path).await?;
-        call.api.take_down(cid).await?
+        call.api.operations()?.take_down(cid).await?
     } else {
         call.api.unpin_path(&path).await?
     };
@@ -154,7 +154,7 @@ pub(super) async fn remove_name(call: Call) -> Answer {
         return Err(Failure::bad_request("the parameter name is missing"));
     }
 
-    let pin = call.api.remove_pin_name(cid, name).await?;
+    let pin = call.api.files()?.remove_pin_name(cid, name).await?;
     with_remaining_claims(&*call.api, pin).await
 }
 
@@ -175,14 +175,15 @@ pub(super) async fn end_claim(call: Call) -> Answer {
         )));
     }
 
-    let pin = call.api.end_claim(cid, party).await?;
+    let pin = call.api.operations()?.end_claim(cid, party).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
 /// Handles `GET /ipfs/orphans`: lists pins on IPFS daemons that the pinset does not allocate to the
 /// daemon's peer.
 pub(super) async fn orphans(call: Call) -> Answer {
-    Ok(respond::stream(call.api.orphans(call.is_local()), document).await)
+    let items = call.api.operations()?.orphans(call.is_local());
+    Ok(respond::stream(items, document).await)
 }
 
 /// Handles `DELETE /ipfs/orphans[/{hash}]`: removes pins that the cluster created on an IPFS daemon
@@ -194,7 +195,8 @@ pub(super) async fn remove_orphans(call: Call) -> Answer {
         Some(cid(&call)?)
     };
 
-    Ok(respond::stream(call.api.remove_orphans(cid, call.is_local()), document).await)
+    let items = call.api.operations()?.remove_orphans(cid, call.is_local());
+    Ok(respond::stream(items, document).await)
 }
 
 /// Rejects pin options that are not valid UTF-8, because they could not be stored unchanged.
@@ -230,10 +232,9 @@ fn path_target(call: &Call) -> Result<(String, PinOptions), Failure> {
 }
 
 /// Validates and normalises an IPFS path as boxo does.
-fn parse_path(namespace: &str, rest: &str) -> Result<String, String> {
+fn parse_path(namespace: &str, rest: &str) -> Result<String, InvalidPath> {
     let full_path = format!("/{namespace}/{rest}");
-    let path = ContentPath::parse(&full_path, parse_cid)
-        .map_err(|error| format!("invalid path {error}"))?;
+    let path = ContentPath::parse(&full_path, parse_cid).map_err(InvalidPath)?;
     Ok(path.to_string())
 }
 
@@ -271,7 +272,8 @@ mod tests {
             ),
         ];
         for (namespace, rest, expected) in cases {
-            assert_eq!(parse_path(namespace, &rest), expected);
+            let parsed = parse_path(namespace, &rest).map_err(|error| error.to_string());
+            assert_eq!(parsed, expected);
         }
     }
 }

@@ -175,19 +175,13 @@ impl Source {
             return self.api.find_pins(query).await;
         };
 
-        let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
-        if let Some(api) = self.api.file_info() {
-            let conditions = FileQuery::from(query.clone());
-            for cids in candidates.chunks(BATCH_PINS) {
-                for found in api.files_of(cids.to_vec()).await? {
-                    if conditions.matches(&found.pin, &found.file) {
-                        shortlist.push_matching(found.pin);
-                    }
-                }
-            }
-            return Ok(shortlist.finish());
+        match self.page_of_files(candidates, &query).await {
+            // A remote or fake cluster has no file names to match.
+            Err(error) if error.is_not_found() => {}
+            page => return page,
         }
 
+        let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
         for cid in candidates.iter() {
             match self.api.allocation(*cid).await {
                 Ok(pin) => shortlist.push(pin),
@@ -201,11 +195,27 @@ impl Source {
         Ok(shortlist.finish())
     }
 
+    /// Searches the candidates, with their file names.
+    async fn page_of_files(&self, candidates: &[Cid], query: &PinQuery) -> Result<Page<Pin>> {
+        let mut shortlist = Shortlist::new(query).map_err(Error::bad_request)?;
+        let files = self.api.files()?;
+        let conditions = FileQuery::from(query.clone());
+
+        for cids in candidates.chunks(BATCH_PINS) {
+            for found in files.files_of(cids.to_vec()).await? {
+                if conditions.matches(&found.pin, &found.file) {
+                    shortlist.push_matching(found.pin);
+                }
+            }
+        }
+        Ok(shortlist.finish())
+    }
+
     /// Streams all pages of a query.
     fn every_page(self, query: PinQuery) -> Items<Vec<Pin>> {
         // A search in files would also match the text against their names.
         let is_plain = self.candidates.is_none() && query.text.is_empty();
-        let files = self.api.file_info().filter(|_| is_plain);
+        let files = self.api.files().ok().filter(|_| is_plain);
         if let Some(pages) = files.and_then(|files| files.every_page(&query.clone().into())) {
             let pins_of = |page: Vec<FilePin>| page.into_iter().map(|file| file.pin).collect();
             return pages.map_ok(pins_of).boxed();

@@ -8,18 +8,14 @@ use http::StatusCode;
 
 use super::error::{Failure, document};
 use super::pins::cid;
-use super::{Answer, Call, usage};
+use super::{Answer, Call};
 
 /// Handles `GET /removed`: lists the removed pins that this peer remembers.
 pub(super) async fn list(call: Call) -> Answer {
     let has_files = call.flag("files")?;
     let since = since(&call)?;
 
-    let records = if call.flag("content")? {
-        usage::api(&call)?.trash(since)
-    } else {
-        call.api.removed_pins(since)
-    };
+    let records = call.api.files()?.removed_pins(since, call.flag("content")?);
     let shown = records.map_ok(move |mut record| {
         if !has_files {
             record.file = None;
@@ -32,11 +28,8 @@ pub(super) async fn list(call: Call) -> Answer {
 /// Handles `POST /removed/{hash}/restore`: restores one pin.
 pub(super) async fn restore(call: Call) -> Answer {
     let cid = cid(&call)?;
-    let restored = if call.flag("if-present")? {
-        usage::api(&call)?.restore_if_present(cid).await?
-    } else {
-        call.api.restore_pin(cid).await?
-    };
+    let needs_content = call.flag("if-present")?;
+    let restored = call.api.files()?.restore_pin(cid, needs_content).await?;
     Ok(respond::json(StatusCode::OK, &restored))
 }
 
@@ -45,17 +38,14 @@ pub(super) async fn restore_recent(call: Call) -> Answer {
     let missing = || Failure::bad_request("parameter since is missing; give a duration such as 1h");
     let since = since(&call)?.ok_or_else(missing)?;
 
-    let restored = if call.flag("if-present")? {
-        usage::api(&call)?.restore_present(since)
-    } else {
-        call.api.restore_pins(since)
-    };
+    let needs_content = call.flag("if-present")?;
+    let restored = call.api.files()?.restore_pins(since, needs_content);
     Ok(respond::stream(restored, document).await)
 }
 
 /// Handles `DELETE /removed/{hash}`: makes all members forget a removed pin.
 pub(super) async fn forget(call: Call) -> Answer {
-    call.api.forget_pin(cid(&call)?).await?;
+    call.api.operations()?.forget_pin(cid(&call)?).await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 

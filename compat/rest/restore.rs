@@ -40,9 +40,10 @@ pub(super) async fn restore(call: Call) -> Answer {
         }) as Box<dyn Upload>
     });
 
-    let restored = call.api.restore_archived(pin, car).await?;
+    let operations = call.api.operations()?;
+    let restored = operations.restore_archived(pin, car).await?;
     if is_lost {
-        call.api.report_lost_content(restored.cid).await;
+        operations.report_lost_content(restored.cid).await;
     }
     Ok(respond::json(StatusCode::OK, &restored))
 }

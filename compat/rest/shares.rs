@@ -1,8 +1,9 @@
-//! Serves the links that share one file or directory: `/share/SECRET/NAME[/PATH]`. The REST API and
+//! Serves the shares of one file or directory: `/share/SECRET/NAME[/PATH]`. The REST API and
 //! the embedded node's gateway both have this handler.
 //!
 //! - A request reads only below the shared path. `NAME` stands for that path, and may be anything.
-//! - Visitors are the public. They have a budget of memory, and not the limits of the link's token.
+//! - Visitors are the public. They have a budget of memory, and not the limits of the share's
+//!   token.
 //! - No response names the pin around the shared path, so errors are fixed texts.
 //! - Shared pages run no scripts, have no origin, and load nothing from other hosts. They can
 //!   therefore neither use the API nor pass the secret on.
@@ -40,7 +41,7 @@ const BUSY: &str = "This link has too many downloads. Try again later.";
 /// The principal of all visitors in the pools that they share with the operator.
 const VISITORS: &str = "the visitors of links";
 
-/// A response up to this size needs no share, because the socket's buffer takes it at once.
+/// A response up to this size needs no reservation, because the socket's buffer takes it at once.
 const FREE_BYTES: u64 = 32 << 10;
 /// The most that a response holds: the blocks that are read ahead, which have up to 1 MiB.
 const MAX_HELD_BYTES: u64 = 8 << 20;
@@ -55,10 +56,10 @@ const FIRST_PAUSE: Duration = Duration::from_secs(20);
 const SANDBOX: &str = "sandbox allow-downloads; default-src 'self' data:; script-src 'none'; \
     style-src 'self' 'unsafe-inline'; form-action 'none'";
 
-/// The parts of a link's path.
+/// The parts of a share's path.
 struct Target {
     secret: String,
-    /// The name that the link gives to the shared path.
+    /// The name that the URL gives to the shared path.
     name: Vec<u8>,
     below: Vec<u8>,
 }
@@ -105,7 +106,7 @@ pub fn handler(cluster: Arc<dyn ClusterApi>) -> Handler {
     })
 }
 
-/// Verifies a link, and serves it.
+/// Verifies a share, and serves it.
 async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr) -> Response {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "A link can only be read.");
@@ -113,11 +114,11 @@ async fn open(cluster: Arc<dyn ClusterApi>, mut request: Request, peer: PeerAddr
         response.headers_mut().insert(ALLOW, allowed);
         return response;
     }
-    let (Some(target), Some(links)) = (Target::of(&request), cluster.links()) else {
+    let (Some(target), Ok(access)) = (Target::of(&request), cluster.access()) else {
         return text(StatusCode::NOT_FOUND, ENDED);
     };
 
-    let (session, path) = match links.open(&target.secret).await {
+    let (session, path) = match access.open_share(&target.secret).await {
         Ok(opened) => opened,
         Err(cause) if cause.is_unauthorized() || cause.is_not_found() => {
             debug!(target: "restapi", "refusing a link: {cause}");
@@ -145,7 +146,8 @@ async fn answer(api: Arc<dyn ClusterApi>, mut request: Request, visitor: PeerAdd
         return Ok(text(StatusCode::NOT_FOUND, ENDED));
     };
     let Shared { path, name, .. } = &shared;
-    let entry = api.content_stat(path).await.map_err(failure)?;
+    let files = api.files()?;
+    let entry = files.content_stat(path).await.map_err(failure)?;
 
     let is_file = entry.kind != FileKind::Directory;
     let size = if is_file { entry.size } else { MAX_HELD_BYTES };
@@ -157,17 +159,17 @@ async fn answer(api: Arc<dyn ClusterApi>, mut request: Request, visitor: PeerAdd
     }
 
     if is_file {
-        let response = file_range(&*api, &request, path, &entry).await?;
+        let response = file_range(&*files, &request, path, &entry).await?;
         return Ok(with_media_type(response, name));
     }
 
     let query = Query::parse(request.uri().query().unwrap_or_default());
     if query.get("format") == "zip" {
-        return zip(&*api, &[(name.clone(), path.clone())], name).await;
+        return zip(&*files, &[(name.clone(), path.clone())], name).await;
     }
     if query.get("format") == "tar" {
         let format = ContentFormat::Tar { name: name.clone() };
-        let pieces = api.content_read(path, format).await.map_err(failure)?;
+        let pieces = files.content_read(path, format).await.map_err(failure)?;
         let response = Response::new(body(pieces).await?);
         let file_name = [&name[..], b".tar"].concat();
         return Ok(attachment(response, "application/x-tar", &file_name));
@@ -176,7 +178,7 @@ async fn answer(api: Arc<dyn ClusterApi>, mut request: Request, visitor: PeerAdd
         return Ok(redirect_into(name));
     }
 
-    let entries = api.content_list(path).await.map_err(failure)?;
+    let entries = files.content_list(path, 0).await.map_err(failure)?;
     let page = listing::page(name, shared.is_top, entries);
     let mut response = Response::new(body(page).await?);
     let html = HeaderValue::from_static("text/html; charset=utf-8");
@@ -196,8 +198,8 @@ async fn reserve(api: &dyn ClusterApi, visitor: PeerAddr, size: u64) {
     admission.reserve_for_visitor(address, n_bytes).await;
 }
 
-/// Lets a browser show a file if it can. The web UI trusts the scripts of its origin, so a script is
-/// sent as plain text.
+/// Lets a browser show a file if it can. The web UI trusts the scripts of its origin, so a script
+/// is sent as plain text.
 fn with_media_type(mut response: Response, name: &[u8]) -> Response {
     if !response.status().is_success() {
         return response;
@@ -228,7 +230,7 @@ fn refuse(cause: &Failure) -> Response {
         StatusCode::GONE => "This file has been blocked.",
         StatusCode::BAD_REQUEST => "This is neither a file nor a folder.",
         _ => {
-            warn!(target: "restapi", "cannot serve a link: {}", cause.message);
+            warn!(target: "restapi", "cannot serve a link: {}", cause.error);
             UNAVAILABLE
         }
     };
@@ -252,7 +254,7 @@ fn with_safety_headers(mut response: Response) -> Response {
     for (name, value) in [
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
-        // A cached response would outlast the link.
+        // A cached response would outlast the share.
         (CACHE_CONTROL, "no-store"),
         (HeaderName::from_static("x-robots-tag"), "noindex"),
     ] {

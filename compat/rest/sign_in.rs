@@ -1,8 +1,5 @@
 //! Handlers that create and redeem the links with which a new device signs in to the web UI.
 
-use std::sync::Arc;
-
-use cluster_api::LinkApi;
 use cluster_api::access::Caller;
 use cluster_types::CreatedShare;
 use http::header::AUTHORIZATION;
@@ -21,11 +18,6 @@ struct Created {
     qr_code: Vec<String>,
 }
 
-fn links(call: &Call) -> Result<Arc<dyn LinkApi>, Failure> {
-    let links = call.api.links();
-    links.ok_or_else(|| Failure::bad_request("this peer offers no links"))
-}
-
 /// Handles `POST /tokens/{token}/sign-in`: creates a link that gives one device a token's access.
 pub(super) async fn create(call: Call) -> Answer {
     refuse_unknown(&call.query, &["reached-at"])?;
@@ -33,8 +25,8 @@ pub(super) async fn create(call: Call) -> Answer {
 
     let name = call.params.get("token");
     let reached_at = call.query.get("reached-at");
-    let links = links(&call)?;
-    let link = links.create_sign_in(name, reached_at, &creator).await?;
+    let access = call.api.access()?;
+    let link = access.create_sign_in(name, reached_at, &creator).await?;
 
     let qr_code = qr_code(&link.link)?;
     Ok(with_secret(&Created { link, qr_code }))
@@ -46,7 +38,7 @@ pub(super) async fn redeem(call: Call) -> Answer {
     let secret = header.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     let secret = secret.unwrap_or_default();
 
-    Ok(with_secret(&links(&call)?.sign_in(secret).await?))
+    Ok(with_secret(&call.api.access()?.sign_in(secret).await?))
 }
 
 fn qr_code(link: &str) -> Result<Vec<String>, Failure> {

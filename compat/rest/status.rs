@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_api::Error;
 use cluster_http::respond;
 use cluster_types::api::failure::{ExplainedFailure, FAILED};
 use cluster_types::go::quote::quote;
@@ -18,6 +19,8 @@ use super::{Answer, Call, query};
 
 /// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
+
+const NO_COMPARISON: &str = "comparing peers is not offered by this peer";
 
 /// A document about one pin, with the cause of its failure on each peer, by the peer's ID.
 #[derive(Serialize)]
@@ -50,7 +53,12 @@ pub(super) async fn status_all(call: Call) -> Answer {
             ))
         };
         let peer = parse_peer_id(other).map_err(invalid)?;
-        return Ok(respond::stream(call.api.differing(peer), document).await);
+        // A guest may use this route, and gets the error in the form of a failed list.
+        let differing = match call.api.operations() {
+            Ok(operations) => operations.differing(peer),
+            Err(_) => stream::iter([Err(Error::internal(NO_COMPARISON))]).boxed(),
+        };
+        return Ok(respond::stream(differing, document).await);
     }
 
     let text = call.query.get("filter");
@@ -139,7 +147,7 @@ pub(super) async fn status(call: Call) -> Answer {
 /// chosen.
 pub(super) async fn why(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
-    let document = call.api.why(cid).await?;
+    let document = call.api.operations()?.why(cid).await?;
 
     let failures = document.peers.iter().filter_map(|row| {
         Some((
@@ -159,14 +167,13 @@ pub(super) async fn why(call: Call) -> Answer {
 pub(super) async fn fetching(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
 
-    if call.flag("percent")?
-        && let Some(api) = call.api.file_info()
-    {
-        let percentages = api.fetch_percentages(cid).await?;
+    let operations = call.api.operations()?;
+    if call.flag("percent")? {
+        let percentages = operations.fetch_percentages(cid).await?;
         return Ok(respond::json(StatusCode::OK, &percentages));
     }
 
-    let progress = call.api.fetching(cid).await?;
+    let progress = operations.fetching(cid).await?;
     Ok(respond::json(StatusCode::OK, &progress))
 }
 

@@ -1,5 +1,6 @@
 //! Handlers that list, create and revoke scoped tokens (`/tokens`).
 
+use cluster_api::Limit;
 use cluster_api::access::Caller;
 use cluster_http::Cutoff;
 use cluster_http::respond::{self, Response};
@@ -28,7 +29,7 @@ struct Created {
 
 /// Handles `GET /tokens`: lists the scoped access tokens.
 pub(super) async fn list(call: Call) -> Answer {
-    let tokens = call.api.listed_tokens().await?;
+    let tokens = call.api.access()?.tokens().await?;
     Ok(respond::json(StatusCode::OK, &tokens))
 }
 
@@ -66,21 +67,18 @@ pub(super) async fn create(call: Call) -> Answer {
         ));
     }
 
-    let creator = Caller::creator(&call.request);
-    let mut created = if !publish.is_empty() {
-        call.api
-            .names()?
-            .create_publish_token(&request.name, &publish, request.expire_in, &creator)
-            .await?
+    let limit = if !publish.is_empty() {
+        Limit::Names(publish.clone())
     } else if query.contains("quota") {
-        let quota_bytes = usage::quota(&call)?;
-        let api = usage::api(&call)?;
-        api.create_guest(request, quota_bytes, &creator).await?
+        Limit::Quota(usage::quota(&call)?)
     } else if own {
-        call.api.create_own_token(request, &creator).await?
+        Limit::Own
     } else {
-        call.api.create_token_as(request, &creator).await?
+        Limit::Scope
     };
+    let creator = Caller::creator(&call.request);
+    let access = call.api.access()?;
+    let mut created = access.create_token(request, limit, &creator).await?;
 
     if Caller::of(&call.request).is_none() && !call.others.is_remote_guarded {
         let separator = if created.warning.is_empty() {
@@ -99,7 +97,7 @@ pub(super) async fn create(call: Call) -> Answer {
     Ok(with_secret(&body))
 }
 
-/// Handles `POST /tokens?share=PATH`: creates a link.
+/// Handles `POST /tokens?share=PATH`: creates a share.
 async fn create_share(call: Call) -> Answer {
     let query = &call.query;
     let known = [
@@ -131,10 +129,9 @@ async fn create_share(call: Call) -> Answer {
     request.published_name = query.get("published").to_owned();
     request.is_latest = switch(query, "latest")?;
 
-    let links = call.api.links();
-    let links = links.ok_or_else(|| Failure::bad_request("this peer offers no links"))?;
+    let access = call.api.access()?;
     let creator = Caller::creator(&call.request);
-    Ok(with_secret(&links.create(request, &creator).await?))
+    Ok(with_secret(&access.create_share(request, &creator).await?))
 }
 
 /// Rejects unknown parameters, so that a misspelt `expire-in` cannot yield a token that never
@@ -181,6 +178,10 @@ pub(super) async fn revoke(call: Call) -> Answer {
     // revocation.
     Cutoff::lift(&call.request);
 
-    let revoked = call.api.revoke_token(call.params.get("token")).await?;
+    let revoked = call
+        .api
+        .access()?
+        .revoke_token(call.params.get("token"))
+        .await?;
     Ok(respond::json(StatusCode::OK, &revoked))
 }

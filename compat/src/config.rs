@@ -6,8 +6,8 @@ pub use cluster_config::{
     Embedded, Engine, Env, Error, HttpApi, Identity, Import, IpfsHttp, Leveldb, Limits, Lmdb,
     LocalApi, Metrics, Names, NodeNetwork, Pebble, PinQueue, ProvideStrategy, Proxy, PublicGateway,
     PublicGateways, Pubsub, Pubsubmon, Raft, RemoteApi, Repair, ResourceManager, Section, Setting,
-    SettingKind, Stateless, Tags, TokenLimits, Tracing, Undo, Verify, Writes, display_source,
-    go_error, is_domain, make_folder, parse_secret, read_text, suggest_key, with_connector_value,
-    with_storage_limit, with_value, write_private,
+    SettingKind, Stateless, StrategyError, Tags, TokenLimits, Tracing, Undo, Verify, Writes,
+    display_source, go_error, is_domain, make_folder, parse_secret, read_text, suggest_key,
+    with_connector_value, with_storage_limit, with_value, write_private,
 };
 pub use cluster_config::{flat, peerstore};

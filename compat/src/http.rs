@@ -46,5 +46,7 @@ pub mod respond {
 
 /// TLS for the HTTP server and client.
 pub mod tls {
-    pub use cluster_http::tls::{Client, Error, Rewound, Server, error_text, key_pair};
+    pub use cluster_http::tls::{
+        Client, Error, HandshakeError, Rewound, Server, error_text, key_pair,
+    };
 }

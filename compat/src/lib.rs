@@ -7,7 +7,8 @@
 //! - Requests and responses use the types in [`types`], such as [`Pin`](types::Pin),
 //!   [`PinOptions`](types::PinOptions) and [`GlobalPinInfo`](types::GlobalPinInfo).
 //! - To write code that works with a remote peer, an in-process peer or a test double, use the
-//!   [`api::ClusterApi`] trait.
+//!   [`api::ClusterApi`] trait. It leads to [`api::Files`], [`api::Operations`] and
+//!   [`api::Access`], where a cluster offers them.
 //!
 //! ```no_run
 //! use cluster_compat::client::{Options, RestClient};
@@ -34,9 +35,9 @@
 //!
 //! # Modules
 //!
-//! The proxy, the pinning service and the web UI are implemented here. The other modules re-export
-//! the public items of the crates beside this one, such as `cluster_types` and `cluster_client`.
-//! Only the paths in this crate are stable.
+//! The proxy and the pinning service are implemented here. The other modules re-export the public
+//! items of other crates, such as `cluster_types` and `cluster_client`, and [`rest`] serves the web
+//! UI of `cluster_ui`. Only the paths in this crate are stable.
 //!
 //! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a
 //! listener, an [`api::ClusterApi`], a configuration and a cancellation token, so the servers also
@@ -46,7 +47,7 @@
 //! | --- | --- |
 //! | [`client`] | the REST client |
 //! | [`types`] | CIDs, peers, pins, statuses and metrics, with their JSON encoding |
-//! | [`api`] | the [`api::ClusterApi`] trait and its error type |
+//! | [`api`] | the [`api::ClusterApi`] trait and its error, which has an [`api::Code`] |
 //! | [`config`] | `service.json`, `identity.json` and the peerstore file |
 //! | [`backup`] | the backup format |
 //! | [`rest`], [`proxy`], [`pinsvc`] | servers: REST API (port 9094), IPFS proxy (9095), Pinning Service API (9097) |

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn list_times_are_stable_and_within_creation_second() -> Result<(), String> {
+    fn list_times_are_stable_and_within_creation_second() -> Result<(), cluster_types::CidError> {
         let created = Time::from_unix(1_700_000_000, 0);
         let times = CIDS.map(|cid| parse_cid(cid).map(|cid| list_time(created, &cid).to_string()));
         assert_eq!(times[0].as_deref(), Ok("2023-11-14T22:13:20.642751889Z"));

@@ -72,8 +72,8 @@ async fn count_mfs_roots(mut pins: Items<Pin>) -> cluster_api::Result<u64> {
 
 /// Lists the pins that match the request's filters.
 async fn list_matching(call: Call) -> Answer {
-    check_escapes(call.request.uri().query().unwrap_or_default()).map_err(Failure::bad_request)?;
-    let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
+    check_escapes(call.request.uri().query().unwrap_or_default())?;
+    let mut options = ListOptions::from_query(&call.query)?;
     let shared = &call.shared;
     let lookup = &call.lookup;
     options.filters.party = Some(lookup.party.clone());

@@ -167,9 +167,9 @@ fn handle(
 ) -> BoxFuture<'static, Response> {
     let request = call.request;
     let api = Caller::api_for(&request, &shared.api);
-    let party = match Caller::of(&request) {
-        Some(Caller::Token(session)) => Party::of_token(&session.token),
-        _ => Party::users(),
+    let party = match Caller::session(&request) {
+        Some(session) => Party::of_token(&session.token),
+        None => Party::users(),
     };
     let lookup = Lookup {
         api: Arc::clone(&api),

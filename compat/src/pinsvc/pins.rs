@@ -1,5 +1,7 @@
 //! Handlers for a single pin: add, get, replace and remove.
 
+use std::fmt::Display;
+
 use cluster_api::{self as api, Requester};
 use cluster_http::admission;
 use cluster_http::conn::{Request, body_error};
@@ -141,7 +143,7 @@ enum Body {
 
 async fn body(request: Request) -> Result<Body, Failure> {
     let failed =
-        |error: String| Failure::bad_request(format!("error decoding request body: {error}"));
+        |error: &dyn Display| Failure::bad_request(format!("error decoding request body: {error}"));
     let bytes = match admission::read_whole(request.into_body(), MAX_BODY_BYTES).await {
         Ok(bytes) => bytes,
         Err(error) => {
@@ -150,7 +152,7 @@ async fn body(request: Request) -> Result<Body, Failure> {
             } else {
                 body_error(&*error)
             };
-            let mut response = failed(cause).into_response();
+            let mut response = failed(&cause).into_response();
             response
                 .headers_mut()
                 .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -158,8 +160,8 @@ async fn body(request: Request) -> Result<Body, Failure> {
         }
     };
 
-    let pin = Pin::from_body(&lossy(&bytes)).map_err(failed)?;
-    let cid = pin.cid.ok_or_else(|| failed("cid is missing".into()))?;
+    let pin = Pin::from_body(&lossy(&bytes)).map_err(|cause| failed(&cause))?;
+    let cid = pin.cid.ok_or_else(|| failed(&"cid is missing"))?;
     Ok(Body::Pin(cid, pin))
 }
 

@@ -5,13 +5,17 @@
 //! messages match Go's.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
+use cluster_api::Error;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
-use cluster_types::go::syntax::{Json, Kind, parse, parse_first};
+use cluster_types::go::syntax::{Json, JsonError, Kind, parse, parse_first};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::internal::{AddrsJson, CidJson, folded};
-use cluster_types::{Cid, Multiaddr, NameMatch, PinQuery, parse_cid, parse_multiaddr};
+use cluster_types::{
+    Cid, CidError, Multiaddr, MultiaddrError, NameMatch, PinQuery, parse_cid, parse_multiaddr,
+};
 use serde::Serialize;
 use serde::ser::{SerializeMap, SerializeStruct, Serializer};
 
@@ -145,7 +149,7 @@ pub(super) struct ListOptions {
 impl ListOptions {
     /// Parses the query parameters in the same order as Go, so that the same error is reported
     /// first.
-    pub(super) fn from_query(query: &Query) -> Result<Self, String> {
+    pub(super) fn from_query(query: &Query) -> Result<Self, Error> {
         let cids = match query.get("cid") {
             "" => Vec::new(),
             list => parse_cids(list)?,
@@ -153,7 +157,9 @@ impl ListOptions {
 
         let name = query.get("name");
         if name.len() > MAX_NAME_BYTES {
-            return Err("error in 'name' query param: longer than 255 chars".into());
+            return Err(Error::bad_request(
+                "error in 'name' query param: longer than 255 chars",
+            ));
         }
         let matching = match query.get("match") {
             "iexact" => Matching::Iexact,
@@ -164,28 +170,33 @@ impl ListOptions {
 
         let status = match query.get("status") {
             "" => Status::ANY,
-            list => Status::parse_filter(list)
-                .ok_or("error decoding 'status' query param: no valid filter")?,
+            list => Status::parse_filter(list).ok_or_else(|| {
+                Error::bad_request("error decoding 'status' query param: no valid filter")
+            })?,
         };
 
+        let invalid = |action: &str, key: &str, cause: &dyn Display| {
+            let text = query.get(key);
+            Error::bad_request(format!(
+                "error {action} '{key}' query param: {text}: {cause}"
+            ))
+        };
         let time = |key: &str| match query.get(key) {
             "" => Ok(Time::ZERO),
-            text => Time::parse_rfc3339(text)
-                .map_err(|error| format!("error decoding '{key}' query param: {text}: {error}")),
+            text => Time::parse_rfc3339(text).map_err(|cause| invalid("decoding", key, &cause)),
         };
         let before = time("before")?;
         let after = time("after")?;
 
         let limit = match query.get("limit") {
             "" => DEFAULT_LIMIT,
-            text => parse_uint(text)
-                .map_err(|error| format!("error parsing 'limit' query param: {text}: {error}"))?,
+            text => parse_uint(text).map_err(|cause| invalid("parsing", "limit", &cause))?,
         };
         let meta = match query.get("meta") {
             "" => BTreeMap::new(),
-            text => read_meta_filter(text).map_err(|error| {
-                format!("error unmarshalling 'meta' query param: {text}: {error}")
-            })?,
+            text => {
+                read_meta_filter(text).map_err(|cause| invalid("unmarshalling", "meta", &cause))?
+            }
         };
 
         let filters = Filters {
@@ -205,30 +216,28 @@ impl ListOptions {
     }
 }
 
-/// Refuses a list parameter that [`Query::parse`] drops. The list would otherwise have pins that the
-/// client has not asked for, and that it may go on to remove.
-pub(super) fn check_escapes(raw_query: &str) -> Result<(), String> {
+/// Refuses a list parameter that [`Query::parse`] drops. The list would otherwise have pins that
+/// the client has not asked for, and that it may go on to remove.
+pub(super) fn check_escapes(raw_query: &str) -> Result<(), Error> {
     for (key, value) in raw_query.split('&').filter_map(|pair| pair.split_once('=')) {
         if LIST_PARAMETERS.contains(&key) && !Query::parse(&format!("{key}={value}")).contains(key)
         {
-            return Err(format!(
+            return Err(Error::bad_request(format!(
                 "error decoding '{key}' query param: {}: write % as %25, and ; as %3B",
                 cluster_types::excerpt(value)
-            ));
+            )));
         }
     }
     Ok(())
 }
 
 /// Parses the `cid` parameter, which is a comma-separated list.
-fn parse_cids(list: &str) -> Result<Vec<Cid>, String> {
+fn parse_cids(list: &str) -> Result<Vec<Cid>, Error> {
     let mut cids = Vec::new();
     for text in list.split(',') {
         let cid = parse_cid(text).map_err(|error| {
-            format!(
-                "error decoding cid {}: {error}",
-                cluster_types::excerpt(text)
-            )
+            let shown = cluster_types::excerpt(text);
+            Error::bad_request(format!("error decoding cid {shown}: {error}"))
         })?;
         cids.push(cid);
     }
@@ -325,9 +334,40 @@ fn to_lower(text: &str) -> String {
         .collect()
 }
 
+/// Why a parameter or a request body cannot be decoded, in the words of Go's libraries.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DecodeError {
+    #[error("strconv.ParseUint: parsing {}: {}", quote(.0), .1)]
+    Number(String, &'static str),
+    #[error(transparent)]
+    Json(#[from] JsonError),
+    #[error("json: cannot unmarshal {found} into Go value of type {wanted}")]
+    Value {
+        found: &'static str,
+        wanted: &'static str,
+    },
+    #[error("json: cannot unmarshal {found} into Go struct field Pin.{field} of type {wanted}")]
+    Field {
+        found: &'static str,
+        field: &'static str,
+        wanted: &'static str,
+    },
+    #[error(transparent)]
+    Cid(CidError),
+    #[error(transparent)]
+    Origin(MultiaddrError),
+    #[error("pin name is over 255 chars")]
+    LongName,
+}
+
+fn wrong_value(kind: &Kind<'_>, wanted: &'static str) -> DecodeError {
+    let found = kind.go_type_name();
+    DecodeError::Value { found, wanted }
+}
+
 /// Parses a decimal number like Go's `strconv.ParseUint`.
-fn parse_uint(text: &str) -> Result<u64, String> {
-    let failed = |what: &str| format!("strconv.ParseUint: parsing {}: {what}", quote(text));
+fn parse_uint(text: &str) -> Result<u64, DecodeError> {
+    let failed = |what| DecodeError::Number(text.to_owned(), what);
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(failed("invalid syntax"));
     }
@@ -336,18 +376,11 @@ fn parse_uint(text: &str) -> Result<u64, String> {
 }
 
 /// Parses the `meta` parameter, which is a JSON object of strings or `null`.
-fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let mismatch = |kind: &Kind<'_>, wanted| {
-        format!(
-            "json: cannot unmarshal {} into Go value of type {wanted}",
-            kind.go_type_name()
-        )
-    };
-
+fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, DecodeError> {
     let entries = match parse(text).map_err(|cause| cause.reason)?.kind {
         Kind::Null => Vec::new(),
         Kind::Object(entries) => entries,
-        other => return Err(mismatch(&other, "map[string]string")),
+        other => return Err(wrong_value(&other, "map[string]string")),
     };
 
     let mut meta = BTreeMap::new();
@@ -355,7 +388,7 @@ fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
         let value = match value.kind {
             Kind::String(value) => value,
             Kind::Null => String::new(),
-            other => return Err(mismatch(&other, "string")),
+            other => return Err(wrong_value(&other, "string")),
         };
         meta.insert(key, value);
     }
@@ -365,22 +398,17 @@ fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
 /// An error in one field of a request body. `Value` aborts parsing. `Type` is a type mismatch,
 /// which is reported only if no `Value` error follows.
 enum FieldError {
-    Value(String),
-    Type(String),
+    Value(DecodeError),
+    Type(DecodeError),
 }
 
 impl Pin {
     /// Parses a request body, with the same error precedence and messages as Go's decoder.
-    pub(super) fn from_body(text: &str) -> Result<Self, String> {
+    pub(super) fn from_body(text: &str) -> Result<Self, DecodeError> {
         let entries = match parse_first(text)?.kind {
             Kind::Null => Vec::new(),
             Kind::Object(entries) => entries,
-            other => {
-                return Err(format!(
-                    "json: cannot unmarshal {} into Go value of type pinsvc.Pin",
-                    other.go_type_name()
-                ));
-            }
+            other => return Err(wrong_value(&other, "pinsvc.Pin")),
         };
 
         let mut pin = Self {
@@ -410,12 +438,14 @@ impl Pin {
         if key.eq_ignore_ascii_case("cid") {
             self.cid = match value.kind {
                 Kind::Null => None,
-                Kind::String(text) => Some(parse_cid(&text).map_err(FieldError::Value)?),
+                Kind::String(text) => Some(
+                    parse_cid(&text).map_err(|cause| FieldError::Value(DecodeError::Cid(cause)))?,
+                ),
                 other => return Err(FieldError::Value(mismatch(&other, "cid", "string"))),
             };
         } else if key.eq_ignore_ascii_case("name") {
             if value.raw.len() > MAX_NAME_BYTES + 2 {
-                return Err(FieldError::Value("pin name is over 255 chars".into()));
+                return Err(FieldError::Value(DecodeError::LongName));
             }
             self.name = match value.kind {
                 Kind::Null => String::new(),
@@ -468,14 +498,16 @@ fn read_origin(value: Json<'_>) -> Result<Multiaddr, FieldError> {
         Kind::Null => String::new(),
         other => return Err(FieldError::Value(mismatch(&other, "origins", "string"))),
     };
-    parse_multiaddr(&text).map_err(FieldError::Value)
+    parse_multiaddr(&text).map_err(|cause| FieldError::Value(DecodeError::Origin(cause)))
 }
 
-fn mismatch(kind: &Kind<'_>, field: &str, wanted: &str) -> String {
-    format!(
-        "json: cannot unmarshal {} into Go struct field Pin.{field} of type {wanted}",
-        kind.go_type_name()
-    )
+fn mismatch(kind: &Kind<'_>, field: &'static str, wanted: &'static str) -> DecodeError {
+    let found = kind.go_type_name();
+    DecodeError::Field {
+        found,
+        field,
+        wanted,
+    }
 }
 
 impl Serialize for Status {

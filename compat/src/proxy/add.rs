@@ -11,14 +11,14 @@ use cluster_api::rpc::call::Call;
 use cluster_api::rpc::commands::ADD;
 use cluster_api::rpc::reply::{self, Reply};
 use cluster_api::rpc::signature::{Kind, Signature};
-use cluster_api::{self as api, Error, Items, LocalBlocks};
+use cluster_api::{self as api, Error, Existing, Import, Items, LocalBlocks};
 use cluster_http::collected::CollectedArray;
 use cluster_http::conn::Request;
 use cluster_http::multipart::Multipart;
 use cluster_http::respond::{self, Body, BodyError, Response, X_STREAM_ERROR};
 use cluster_types::go::query::Query;
 use cluster_types::rpc::Failure;
-use cluster_types::{AddParams, Cid, ImportEvent, PinOptions};
+use cluster_types::{AddParams, Cid, ImportEvent, OptionsError, PinOptions};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderMap, HeaderName, HeaderValue, TRAILER};
 use http::{StatusCode, Uri};
@@ -77,7 +77,7 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
     let provide = Provide::of(&context.query);
     let Some(local) = local_blocks(&context, params.no_pin, to_files.is_some(), provide).await
     else {
-        return error::daemon_is_down("no connection", ", and to-files needs it");
+        return error::daemon_is_down(&"no connection", ", and to-files needs it");
     };
 
     let is_streamed = params.stream_channels;
@@ -85,12 +85,16 @@ pub(super) async fn add(context: Context, request: Request) -> Response {
     let provide = (!import.only_hash).then_some(provide);
     let can_be_pinned = PinOptions::can_be_stored(&context.query)
         && !context.query.is_altered(|key| key == "pin-name");
+    let mut import = Import {
+        options: import,
+        ..Import::new(params)
+    };
     let events = if can_be_pinned {
-        context
-            .api
-            .merge_import(params, import, local, Box::new(upload))
+        import.existing = Existing::Merge;
+        import.local = local;
+        context.api.add(import, Box::new(upload))
     } else {
-        api::import_unpinnable(&*context.api, params, import, Box::new(upload))
+        api::import_unpinnable(&*context.api, import, Box::new(upload))
     };
     let events = api::space::explained_items(std::sync::Arc::clone(&context.api), events);
 
@@ -156,15 +160,15 @@ fn kubo_failure(output: &Output, cause: Error) -> Failure {
 }
 
 /// Checks Kubo's options of `add` against their types.
-fn parse_options(query: &Query) -> Result<Call, String> {
+fn parse_options(query: &Query) -> Result<Call, Error> {
     let mut request = Request::new(Bytes::new().into());
     *request.uri_mut() =
-        Uri::try_from(format!("/?{}", query.encode())).map_err(|cause| cause.to_string())?;
-    Call::parse(&Signature { args: &[], ..ADD }, None, request)
+        Uri::try_from(format!("/?{}", query.encode())).map_err(Error::bad_request)?;
+    Call::parse(&Signature { args: &[], ..ADD }, None, request).map_err(Error::bad_request)
 }
 
 /// Reads the options that only a cluster has, such as `replication`.
-fn cluster_options(query: &Query) -> Result<AddParams, String> {
+fn cluster_options(query: &Query) -> Result<AddParams, OptionsError> {
     let mut query = query.clone();
     for option in ADD.options.iter() {
         if option.kind == Kind::Bool {
@@ -178,7 +182,7 @@ fn cluster_options(query: &Query) -> Result<AddParams, String> {
 /// Parses a request in `kubo` mode, in which the daemon's settings are the defaults.
 async fn parse_like_kubo(context: &Context) -> Result<(AddRequest, Option<Instant>), Response> {
     let call = parse_options(&context.query)
-        .map_err(|message| reply::plain(StatusCode::BAD_REQUEST, &message))?;
+        .map_err(|cause| reply::plain(StatusCode::BAD_REQUEST, &cause.message))?;
     let deadline = options::deadline(&context.query).map_err(|_| reply::empty())?;
 
     match add_request(context, call).await {
@@ -198,18 +202,18 @@ async fn add_request(context: &Context, call: Call) -> Result<AddRequest, Failur
         .shared
         .import_settings
         .current(&*context.api, context.is_daemon_up)
-        .await
-        .map_err(Failure::new)?;
-    let params = cluster_options(&context.query).map_err(Failure::new)?;
+        .await?;
+    let params =
+        cluster_options(&context.query).map_err(|cause| Failure::new(cause.to_string()))?;
     AddRequest::parse(&call, &settings, params)
 }
 
 /// Parses a request in the default mode, which also accepts what only the Go implementation
 /// accepts.
 fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Response> {
-    let bad_request = |message: String| error::with_status(StatusCode::BAD_REQUEST, &message);
+    let bad_request = |message: &str| error::with_status(StatusCode::BAD_REQUEST, message);
     for names in [&["only-hash", "n"][..], &["trickle", "t"], &["pin"]] {
-        options::switch(query, names).map_err(bad_request)?;
+        options::switch(query, names).map_err(|cause| bad_request(&cause.to_string()))?;
     }
 
     let mut base = cluster_options(query)
@@ -219,7 +223,8 @@ fn parse_like_go(query: &Query) -> Result<(AddRequest, Option<Instant>), Respons
     }
 
     let is_sha256 = base.hash.eq_ignore_ascii_case("sha2-256");
-    let call = parse_options(&lenient_query(query, is_sha256)).map_err(bad_request)?;
+    let call = parse_options(&lenient_query(query, is_sha256))
+        .map_err(|cause| bad_request(&cause.message))?;
 
     let internal = |failure: Failure| error::internal(&failure.to_string());
     let request = AddRequest::parse(&call, &ImportDefaults::default(), base).map_err(internal)?;
@@ -316,7 +321,7 @@ impl Upload {
         let event = match self.deadline {
             Some(deadline) => timeout_at(deadline, event)
                 .await
-                .map_err(|_| Error::internal(Failure::deadline().to_string()))?,
+                .map_err(|_| Error::internal(Failure::deadline()))?,
             None => event.await,
         };
 
@@ -346,9 +351,7 @@ impl Upload {
         }
 
         if let Some(path) = to_files {
-            to_files::link(&context, &path, &roots)
-                .await
-                .map_err(Error::internal)?;
+            to_files::link(&context, &path, &roots).await?;
         }
 
         if let Some(provide) = provide {

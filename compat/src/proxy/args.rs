@@ -22,8 +22,8 @@ pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>
         args.push(String::new());
     }
 
-    let paths: Result<Vec<String>, String> = args.iter().map(|arg| path::parse(arg)).collect();
-    paths.map_err(|message| error::internal(&format!("Error parsing IPFS Path: {message}")))
+    let paths: Result<Vec<_>, _> = args.iter().map(|arg| path::parse(arg)).collect();
+    paths.map_err(|cause| error::internal(&format!("Error parsing IPFS Path: {cause}")))
 }
 
 /// Returns a query that has all arguments of a request, and the request, which can still be

@@ -71,9 +71,7 @@ pub(super) fn asking_party(
 ) -> impl Future<Output = Option<Party>> + Send {
     let is_user = upper::requester(request.headers()) == Requester::User;
     let token = match Caller::of(request) {
-        Some(Caller::Token(session))
-            if session.token.scope == Scope::Add && !session.api.is_limited_to_own_pins() =>
-        {
+        Some(Caller::Token(session)) if session.token.scope == Scope::Add && !session.is_guest => {
             Some(Party::of_token(&session.token))
         }
         _ => None,
@@ -98,7 +96,7 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
         requester,
         ..
     } = context;
-    let released = api.release_pin(cid, *requester).await.map(drop);
+    let released = api.release_pin(cid, *requester).await;
     let has_failed = matches!(&released, Err(cause) if !cause.is_not_found());
     if *requester != Requester::UpperCluster || has_failed {
         return released;
@@ -114,9 +112,10 @@ pub(super) async fn release(context: &Context, cid: Cid) -> Result<()> {
         return released;
     }
 
-    match shared.api.release_pin(cid, *requester).await {
+    let cluster = Arc::clone(&shared.api).reporting_to(context.notice.clone());
+    match cluster.release_pin(cid, *requester).await {
         Err(cause) if cause.is_not_found() => released,
-        released => released.map(drop),
+        released => released,
     }
 }
 

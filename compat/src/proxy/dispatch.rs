@@ -114,6 +114,8 @@ pub(super) struct Context {
     pub(super) shared: Arc<Shared>,
     /// The cluster, with the permissions of the client.
     pub(super) api: Arc<dyn ClusterApi>,
+    /// The notice to which the writes of `api` report.
+    pub(super) notice: Notice,
     pub(super) query: Query,
     pub(super) requester: Requester,
     /// The ID of the upper peer that has sent the request, if it identifies itself.
@@ -198,17 +200,18 @@ impl Dispatcher {
                 self.intercept_untrusted(matched, request, peer)
             }
             Handling::Intercept(matched) => {
-                acknowledgement::around(notice_of(&request), self.intercept(matched, request, peer))
+                let intercept = |request| self.intercept(matched, request, peer);
+                acknowledgement::around(notice_of(&request), request, intercept)
             }
             Handling::Read(path) => {
                 admission::download(boxed(reads::read(shared, path, request, peer)))
             }
             Handling::Provide(path) => boxed(provide::forward(shared, path, request, peer)),
             Handling::Version => boxed(reads::version(shared, request, peer)),
-            Handling::WriteMfs => acknowledgement::around(
-                notice_of(&request),
-                boxed(mfs::write(shared, request, peer)),
-            ),
+            Handling::WriteMfs => {
+                let write = |request| boxed(mfs::write(shared, request, peer));
+                acknowledgement::around(notice_of(&request), request, write)
+            }
             Handling::Forward => forward(shared, request, peer),
         };
         let handled = marker.around(handled);
@@ -270,9 +273,12 @@ impl Dispatcher {
     fn intercept_untrusted(
         &self,
         matched: Matched,
-        request: Request,
+        mut request: Request,
         peer: PeerAddr,
     ) -> BoxFuture<'static, Response> {
+        // The response has no header for one machine, but an upload's warning must be its own.
+        request.extensions_mut().insert(Notice::default());
+
         let query = Query::parse(&long_query::of(&request));
         if !matched.target.changes_pins(&query) {
             return self.intercept(matched, request, peer);
@@ -450,6 +456,7 @@ async fn run(shared: Arc<Shared>, matched: Matched, query: Query, request: Reque
     };
     let context = Context {
         api,
+        notice: request.extensions().get().cloned().unwrap_or_default(),
         asking_party,
         requester: requester(request.headers()),
         upper_peer: identity(request.headers()),
@@ -523,7 +530,8 @@ async fn like_go(
         }
     }
 
-    let upgrades = options::switch(query, &["upgrade-cidv0-in-output"]).map_err(Failure::new)?;
+    let upgrades = options::switch(query, &["upgrade-cidv0-in-output"])
+        .map_err(|cause| Failure::new(cause.to_string()))?;
     context.encoder = Encoder::new(query.get("cid-base"), upgrades)?;
 
     let context = &context;

@@ -1,5 +1,7 @@
 //! Error responses of intercepted commands, in Kubo's JSON format.
 
+use std::fmt::Display;
+
 use cluster_api as api;
 use cluster_http::respond::{self, Response};
 use cluster_types::go::json;
@@ -25,7 +27,7 @@ pub(super) fn internal(message: &str) -> Response {
 
 /// Returns the 502 response for a request that the daemon did not answer. `detail` continues the
 /// first sentence.
-pub(super) fn daemon_is_down(cause: &str, detail: &str) -> Response {
+pub(super) fn daemon_is_down(cause: &dyn Display, detail: &str) -> Response {
     with_status(
         StatusCode::BAD_GATEWAY,
         &format!("the IPFS daemon of this cluster peer does not respond ({cause}){detail}"),

@@ -1,10 +1,11 @@
 //! The streaming reverse proxy for all requests that are not intercepted.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_http::admission::{self, TRANSFER_BYTES};
-use cluster_http::client::{Client, ClientBody, Reply, no_body};
+use cluster_http::client::{self, Client, ClientBody, Reply, no_body};
 use cluster_http::conn::{PeerAddr, Request, RequestBody};
 use cluster_http::long_query::MoreArgs;
 use cluster_http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
@@ -43,6 +44,21 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// A body as a stream of frames.
 pub(super) type Frames = BoxStream<'static, Result<Frame<Bytes>, BodyError>>;
 
+/// Why the proxy has no usable response of the daemon.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error(transparent)]
+    Target(http::Error),
+    #[error(transparent)]
+    Client(client::Error),
+    #[error("no answer in {0:?}")]
+    Timeout(Duration),
+    #[error("unsupported transfer encoding: {0:?}")]
+    Encoding(Vec<HeaderValue>),
+    #[error("bad Content-Length {0:?}")]
+    Length(HeaderValue),
+}
+
 /// Reverse proxy to the IPFS daemon.
 pub(super) struct ReverseProxy {
     daemon: Client,
@@ -72,7 +88,7 @@ impl ReverseProxy {
         &self,
         mut request: Request,
         peer: &PeerAddr,
-    ) -> Result<Response, String> {
+    ) -> Result<Response, client::Error> {
         admission::hold(relay_bytes(&request)).await;
 
         let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
@@ -87,14 +103,14 @@ impl ReverseProxy {
         } else {
             self.daemon.send(request).await
         };
-        let response = sent.map_err(|e| e.to_string())?;
+        let response = sent?;
 
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(self.tunnel(response, on_upgrade));
         }
         Ok(match frame(response) {
             Ok(response) => incoming(response, decompresses, is_head).await,
-            Err(cause) => bad_gateway(&cause),
+            Err(cause) => bad_gateway(&cause.to_string()),
         })
     }
 
@@ -237,8 +253,8 @@ pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> b
 }
 
 /// Returns whether an upper cluster may hold the GC lock with a request while it sends blocks in
-/// others. Many such locks would leave no memory for those, so they are charged only once their body
-/// is long.
+/// others. Many such locks would leave no memory for those, so they are charged only once their
+/// body is long.
 fn may_be_gc_lock(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().ends_with(ROOTS_BOUNDARY.as_bytes()))
@@ -287,7 +303,7 @@ pub(super) fn client_body(
 
 /// Validates and normalises the framing headers of a response. If two parsers disagreed on the body
 /// length, one would read part of the body as the next response (response smuggling).
-pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, String> {
+pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, Error> {
     let has_body = !matches!(
         response.status(),
         StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED
@@ -301,7 +317,7 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
         [coding] if !is_http_11 || coding.as_bytes().eq_ignore_ascii_case(b"chunked") => {
             headers.remove(CONTENT_LENGTH);
         }
-        _ => return Err(format!("unsupported transfer encoding: {codings:?}")),
+        _ => return Err(Error::Encoding(codings.into_iter().cloned().collect())),
     }
 
     let Some(length) = headers.get(CONTENT_LENGTH).cloned() else {
@@ -313,7 +329,7 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
         .iter()
         .any(|other| *other != length);
     if !is_number || is_ambiguous {
-        return Err(format!("bad Content-Length {length:?}"));
+        return Err(Error::Length(length));
     }
 
     if has_body {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_api::rpc::lines::documents;
-use cluster_api::{Class, ClusterApi, DaemonResponse, Error, Items, Result};
+use cluster_api::{ClusterApi, DaemonResponse, Error, Items, Result};
 use cluster_types::byte_text::query_escape;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, PeerId, Pin, parse_cid};
@@ -228,7 +228,7 @@ fn root_of(path: &str) -> Option<Cid> {
 /// Resolves a content path as the REST API does, or with another daemon while this peer's is down.
 pub(super) async fn resolve(api: &dyn ClusterApi, path: &str) -> Result<Cid> {
     match api.resolve(path).await {
-        Err(cause) if !matches!(cause.class(), Class::Daemon { .. }) => Daemons::others(api)
+        Err(cause) if cause.daemon_message().is_none() => Daemons::others(api)
             .resolve(path, false)
             .await
             .unwrap_or(Err(cause)),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use cluster_api::ClusterApi;
-use cluster_api::rpc::add::ImportDefaults;
+use cluster_api::rpc::add::{DefaultsError, ImportDefaults};
+use cluster_types::rpc::Failure;
 use http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -17,6 +18,17 @@ const COMMAND: &str = "config?arg=Import";
 const OLD_THRESHOLD: &str = "config?arg=Internal.UnixFSShardingSizeThreshold";
 const THRESHOLD: &str = "UnixFSHAMTDirectorySizeThreshold";
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why the settings of this peer's daemon are unknown.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Invalid(#[from] DefaultsError),
+}
 
 /// Reads the settings from the daemon, and remembers them for the time when it is down.
 pub(super) struct ImportSettings {
@@ -56,9 +68,11 @@ impl ImportSettings {
         &self,
         api: &dyn ClusterApi,
         is_daemon_up: bool,
-    ) -> Result<ImportDefaults, String> {
+    ) -> Result<ImportDefaults, Failure> {
         let unknown = |cause: &dyn std::fmt::Display| {
-            format!("cannot read the Import settings of the IPFS daemon ({COMMAND}): {cause}")
+            Failure::new(format!(
+                "cannot read the Import settings of the IPFS daemon ({COMMAND}): {cause}"
+            ))
         };
 
         if is_daemon_up {
@@ -76,28 +90,28 @@ impl ImportSettings {
             .await
             .ok_or_else(|| unknown(&"no daemon of the cluster responds"))?;
         match daemons.document::<Value>(peer, COMMAND).await {
-            Ok(section) => ImportDefaults::parse(&section["Value"]),
+            Ok(section) => ImportDefaults::parse(&section["Value"])
+                .map_err(|cause| Failure::new(cause.to_string())),
             Err(cause) if is_absent(&cause.message) => Ok(ImportDefaults::default()),
             Err(cause) => Err(unknown(&cause)),
         }
     }
 
-    async fn value_of(&self, command: &str) -> Result<Value, String> {
+    async fn value_of(&self, command: &str) -> Result<Value, Error> {
         match self.daemon.call(command, TIMEOUT).await {
             Ok(body) => {
-                let entry: Value =
-                    serde_json::from_slice(&body).map_err(|cause| cause.to_string())?;
+                let entry: Value = serde_json::from_slice(&body)?;
                 Ok(entry.get("Value").cloned().unwrap_or_default())
             }
             Err(CallError::Failed(
                 StatusCode::NOT_FOUND | StatusCode::INTERNAL_SERVER_ERROR,
                 message,
             )) if is_absent(&message) => Ok(Value::Null),
-            Err(cause) => Err(cause.to_string()),
+            Err(cause) => Err(cause.into()),
         }
     }
 
-    async fn read(&self) -> Result<ImportDefaults, String> {
+    async fn read(&self) -> Result<ImportDefaults, Error> {
         let (mut section, old_threshold) =
             tokio::try_join!(self.value_of(COMMAND), self.value_of(OLD_THRESHOLD))?;
 

@@ -27,22 +27,25 @@ pub(super) async fn write(shared: Arc<Shared>, request: Request, peer: PeerAddr)
     let flushes = path.starts_with(b"/api/v0/files/flush")
         || options::switch(&query, &["flush", "f"]) != Ok(Some(false));
 
-    shared.api.on_mfs_write(MfsWrite::Starting).await;
+    let notice: Notice = request.extensions().get().cloned().unwrap_or_default();
+    let api = Arc::clone(&shared.api).reporting_to(notice.clone());
+
+    api.on_mfs_write(MfsWrite::Starting).await;
     let response = shared.forward.send(request, &peer).await;
 
     let has_succeeded = response.status() == StatusCode::OK;
     if has_succeeded && let Some(cid) = linked {
-        shared.api.on_mfs_link(cid).await;
+        api.on_mfs_link(cid).await;
     }
     // A command that fails with status 500 may have changed MFS in part. With another error it has
     // not run.
     if has_succeeded || response.status() == StatusCode::INTERNAL_SERVER_ERROR {
-        shared.api.on_mfs_write(MfsWrite::Finished).await;
+        api.on_mfs_write(MfsWrite::Finished).await;
     }
 
     if has_succeeded
         && flushes
-        && let Err(timeout) = wait_for_flush(&*shared.api).await
+        && let Err(timeout) = wait_for_flush(&*api, &notice).await
     {
         return error::internal(&timeout.to_string());
     }
@@ -50,10 +53,10 @@ pub(super) async fn write(shared: Arc<Shared>, request: Request, peer: PeerAddr)
 }
 
 /// Waits until a second machine has the current root, or fails at the timeout of the request.
-pub(super) async fn wait_for_flush(api: &dyn ClusterApi) -> Result<(), Failure> {
+pub(super) async fn wait_for_flush(api: &dyn ClusterApi, notice: &Notice) -> Result<(), Failure> {
     let flushed = async {
         api.on_mfs_flush().await;
         Ok(())
     };
-    kubo_mode::within(Notice::current().wait_until(), flushed).await
+    kubo_mode::within(notice.wait_until(), flushed).await
 }

@@ -2,8 +2,8 @@
 //! and a boolean without a value is true. The Go implementation accepts only lower case, so it
 //! unpins despite `unpin=False`.
 
+use cluster_api::rpc::call::ParseError;
 use cluster_types::go::query::{Query, parse_switch};
-use cluster_types::go::quote::quote;
 use cluster_types::go::time::Duration;
 use cluster_types::rpc::Failure;
 use tokio::time::Instant;
@@ -19,37 +19,26 @@ pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {
 
 /// Parses a boolean option that affects what is stored. Invalid or repeated values are rejected
 /// with Kubo's message.
-pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, String> {
+pub(super) fn switch(query: &Query, names: &[&'static str]) -> Result<Option<bool>, ParseError> {
     let mut found: Option<(&str, &str)> = None;
     for (key, value) in query.iter().filter(|(key, _)| names.contains(key)) {
         match found {
             None => found = Some((key, value)),
             Some((first, _)) if first == key => {
-                let all: Vec<&str> = query.get_all(key).collect();
-                return Err(format!(
-                    "expected key {} to have only a single value, received [{}]",
-                    names[0],
-                    all.join(" ")
-                ));
+                let all = query.get_all(key).map(str::to_owned).collect();
+                return Err(ParseError::Repeated(names[0], all));
             }
-            Some((first, _)) => {
-                let first = quote(first);
-                let key = quote(key);
-                return Err(format!(
-                    "duplicate command options were provided ({first} and {key})"
-                ));
-            }
+            Some((first, _)) => return Err(ParseError::Duplicate(first.into(), key.into())),
         }
     }
 
     let Some((key, value)) = found else {
         return Ok(None);
     };
-    let unreadable = || {
-        format!(
-            "could not convert value {} to type \"bool\" (for option \"-{key}\")",
-            quote(value)
-        )
+    let unreadable = || ParseError::WrongType {
+        key: key.to_owned(),
+        value: value.to_owned(),
+        kind: "bool",
     };
     parse_switch(value).map(Some).ok_or_else(unreadable)
 }
@@ -126,15 +115,15 @@ mod tests {
         }
         assert_eq!(unpin("x=1"), Ok(None));
         assert_eq!(
-            unpin("unpin=no").unwrap_err(),
+            unpin("unpin=no").unwrap_err().to_string(),
             "could not convert value \"no\" to type \"bool\" (for option \"-unpin\")"
         );
         assert_eq!(
-            unpin("unpin=true&unpin=false").unwrap_err(),
+            unpin("unpin=true&unpin=false").unwrap_err().to_string(),
             "expected key unpin to have only a single value, received [true false]"
         );
         assert_eq!(
-            unpin("unpin=true&u=false").unwrap_err(),
+            unpin("unpin=true&u=false").unwrap_err().to_string(),
             "duplicate command options were provided (\"unpin\" and \"u\")"
         );
     }

@@ -1,12 +1,12 @@
 //! Parsing of arguments that are CIDs or content paths. Go: `pathOrCidPath` in
 //! `api/ipfsproxy/ipfsproxy.go`.
 
-use cluster_types::go::path::{from_uri, parse_below_ipfs};
+use cluster_types::go::path::{InvalidPath, from_uri, parse_below_ipfs};
 use cluster_types::parse_cid;
 
 /// Parses `text` as a content path or URI, or else with `/ipfs/` prepended. If both fail, returns
 /// the first error.
-pub(super) fn parse(text: &str) -> Result<String, String> {
+pub(super) fn parse(text: &str) -> Result<String, InvalidPath> {
     parse_below_ipfs(&from_uri(text), true, parse_cid)
 }
 
@@ -44,32 +44,32 @@ mod tests {
     fn invalid_path_errors_match_go() {
         let too_short = "path does not have enough components";
         assert_eq!(
-            parse("").unwrap_err(),
+            parse("").unwrap_err().to_string(),
             format!("invalid path \"\": {too_short}")
         );
         assert_eq!(
-            parse("foo").unwrap_err(),
+            parse("foo").unwrap_err().to_string(),
             format!("invalid path \"foo\": {too_short}")
         );
         assert_eq!(
-            parse(&format!("ipfs/{CID}")).unwrap_err(),
+            parse(&format!("ipfs/{CID}")).unwrap_err().to_string(),
             format!("invalid path \"ipfs/{CID}\": {too_short}")
         );
         assert_eq!(
-            parse(&format!("http://{CID}")).unwrap_err(),
+            parse(&format!("http://{CID}")).unwrap_err().to_string(),
             format!("invalid path \"http://{CID}\": {too_short}")
         );
         assert_eq!(
-            parse("/foo/bar").unwrap_err(),
+            parse("/foo/bar").unwrap_err().to_string(),
             "invalid path \"/foo/bar\": unknown namespace: \"foo\""
         );
-        let error = parse("/ipfs/foo").unwrap_err();
+        let error = parse("/ipfs/foo").unwrap_err().to_string();
         assert!(
             error.starts_with("invalid path \"/ipfs/foo\": invalid cid: "),
             "{error}"
         );
         assert_eq!(
-            parse("<b>&\"").unwrap_err(),
+            parse("<b>&\"").unwrap_err().to_string(),
             format!("invalid path \"<b>&\\\"\": {too_short}")
         );
     }

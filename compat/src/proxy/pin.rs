@@ -4,7 +4,6 @@
 //! `recursive=false` for a direct pin. The Go implementation reads only the first `arg`.
 
 use bytes::Bytes;
-use cluster_api::Class;
 use cluster_api::{ClusterApi, Error, Items, PinRequest, Requester};
 use cluster_http::conn::Request;
 use cluster_http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
@@ -56,7 +55,7 @@ async fn arguments(
 ) -> Result<(Vec<String>, Option<bool>), Response> {
     let paths = args::paths(query, request).await?;
     let recursive = options::switch(query, &["recursive", "r"])
-        .map_err(|message| error::with_status(StatusCode::BAD_REQUEST, &message))?;
+        .map_err(|cause| error::with_status(StatusCode::BAD_REQUEST, &cause.to_string()))?;
     Ok((paths, recursive))
 }
 
@@ -187,15 +186,15 @@ enum Kind {
 }
 
 impl Filter {
-    fn parse(query: &Query, encoder: Encoder) -> Result<Self, String> {
+    fn parse(query: &Query, encoder: Encoder) -> Result<Self, Error> {
         let kind = match options::text(query, &["type", "t"]) {
             "" | "all" => Kind::All,
             "recursive" => Kind::Recursive,
             "direct" => Kind::Direct,
             other => {
-                return Err(format!(
+                return Err(Error::bad_request(format!(
                     "invalid type '{other}', must be one of {{direct, indirect, recursive, all}}"
-                ));
+                )));
             }
         };
 
@@ -282,7 +281,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     let args: Vec<&str> = query.get_all("arg").filter(|arg| !arg.is_empty()).collect();
     let filter = match Filter::parse(query, context.encoder) {
         Ok(filter) => filter,
-        Err(message) => return error::internal(&message),
+        Err(cause) => return error::internal(&cause.message),
     };
 
     let shows_statuses = pin_ls_status::is_requested(query) && filter.streams;
@@ -305,7 +304,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     for arg in args {
         match find(api, arg, &filter).await {
             Ok(pin) => found.push(pin),
-            Err(message) => return error::internal(&message),
+            Err(cause) => return error::internal(&cause.message),
         }
     }
     if !filter.streams {
@@ -322,7 +321,7 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
         };
         match line {
             Ok(line) => lines.push(line),
-            Err(message) => return error::internal(&message),
+            Err(cause) => return error::internal(&cause.message),
         }
     }
 
@@ -332,23 +331,20 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
 }
 
 /// Looks up the pin for one argument, which is a CID or a path.
-async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, String> {
+async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, Error> {
     let cid = match (parse_cid(arg), path::parse(arg)) {
         (Ok(cid), _) => cid,
         (Err(_), Ok(path)) => resolve(api, &path)
             .await
-            .map_err(|error| match error.class() {
-                Class::Daemon { message } => message.to_owned(),
-                _ => error.message,
-            })?,
+            .map_err(|error| error.daemon_message().map(Error::internal).unwrap_or(error))?,
         // If the argument is neither a CID nor a path, report the CID parser's error, because the
         // Go implementation accepts only CIDs here.
-        (Err(error), Err(_)) => return Err(error),
+        (Err(error), Err(_)) => return Err(Error::bad_request(error)),
     };
 
     match api.allocation(cid).await {
         Ok(pin) if filter.matches(&pin) => Ok(pin),
-        _ => Err(format!("Error: path '{arg}' is not pinned")),
+        _ => Err(Error::absent(format!("Error: path '{arg}' is not pinned"))),
     }
 }
 

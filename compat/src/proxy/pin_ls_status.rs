@@ -70,20 +70,17 @@ pub(super) async fn one(
     cid: Cid,
     kind: &'static str,
     query: &Query,
-) -> Result<Vec<u8>, String> {
+) -> api::Result<Vec<u8>> {
     let purpose = if options::is_on(query, &[VERIFY_OPTION]) {
         Purpose::Release
     } else {
         Purpose::Report
     };
 
-    let counts = api
-        .replica_counts(&[cid], purpose)
-        .await
-        .map_err(|cause| cause.message)?;
+    let counts = api.replica_counts(&[cid], purpose).await?;
     let count = counts
         .first()
-        .ok_or_else(|| format!("path '{cid}' is not pinned"))?;
+        .ok_or_else(|| api::Error::absent(format!("path '{cid}' is not pinned")))?;
     Ok(json::to_vec(&Line::new(count, kind)))
 }
 

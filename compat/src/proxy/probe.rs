@@ -12,6 +12,8 @@ use http::{Method, Request, Response, StatusCode};
 use serde_json::Value;
 use tracing::error;
 
+use super::forward;
+
 /// Timeout of a request that the proxy itself sends to the IPFS daemon.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of bytes read from the body of the IPFS daemon's response. Reading the body
@@ -60,9 +62,9 @@ impl Prober {
         method: Method,
         path: &str,
         headers: HeaderMap,
-    ) -> Result<Response<Bytes>, String> {
+    ) -> Result<Response<Bytes>, forward::Error> {
         let mut request = Request::new(no_body());
-        *request.uri_mut() = self.daemon.uri(path).map_err(|e| e.to_string())?;
+        *request.uri_mut() = self.daemon.uri(path).map_err(forward::Error::Target)?;
         let sent_headers = request.headers_mut();
         sent_headers.insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
         sent_headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
@@ -73,16 +75,19 @@ impl Prober {
         *request.method_mut() = method;
 
         let exchange = async {
-            let response = self.daemon.send(request).await.map_err(|e| e.to_string())?;
+            let response = self
+                .daemon
+                .send(request)
+                .await
+                .map_err(forward::Error::Client)?;
             let (head, body) = response.into_parts();
             let body = admission::read_whole(body, MAX_BODY_BYTES).await;
             let body = body.unwrap_or_default();
             Ok(Response::from_parts(head, body))
         };
-        let timed_out = || Err(format!("no answer in {:?}", self.timeout));
         tokio::time::timeout(self.timeout, exchange)
             .await
-            .unwrap_or_else(|_| timed_out())
+            .map_err(|_| forward::Error::Timeout(self.timeout))?
     }
 }
 
@@ -97,7 +102,7 @@ pub(super) struct OwnCalls {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
     #[error("the IPFS daemon does not respond: {0}")]
-    NoResponse(String),
+    NoResponse(forward::Error),
     /// The daemon's status and message.
     #[error("{1}")]
     Failed(StatusCode, String),

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_api::acknowledgement::Notice;
 use cluster_api::held_lines::spool_error;
 use cluster_api::rpc::lines::{lines, parse_line};
 use cluster_api::{self as api, ClusterApi, Items, PinRequest, Requester};
@@ -115,8 +114,6 @@ impl Put {
 /// Pins the CIDs in the output of one request.
 struct Pinner {
     api: Arc<dyn ClusterApi>,
-    /// The notice of the request, whose handler ends after the first line.
-    notice: Notice,
     put: Put,
     requester: Requester,
     is_kubo_mode: bool,
@@ -193,7 +190,6 @@ impl Pinner {
 
         Ok(Self {
             api,
-            notice: Notice::current(),
             put,
             requester,
             is_kubo_mode: shared.is_kubo_mode,
@@ -208,7 +204,7 @@ impl Pinner {
             let mut request = PinRequest::new(Pin::new(cid), self.requester);
             request.is_stored = true;
             request.is_imported = self.put == Put::Import;
-            self.notice.scope(self.api.merge_pin(request)).await?;
+            self.api.merge_pin(request).await?;
             if self.is_kubo_mode {
                 kubo_mode::commit_batch(&*self.api, cid).await;
             }
@@ -395,10 +391,10 @@ pub(super) async fn like_go(
         .daemon
         .send(outgoing)
         .await
-        .map_err(|e| e.to_string());
+        .map_err(forward::Error::Client);
     let (head, body) = match response.and_then(forward::frame) {
         Ok(response) => response.into_parts(),
-        Err(cause) => return error::internal(&cause),
+        Err(cause) => return error::internal(&cause.to_string()),
     };
 
     let body = forward::frames(&head.headers, body);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster_api::DaemonResponse;
 use cluster_api::rpc::reply::{self, Reply};
+use cluster_http::client;
 use cluster_http::conn::{PeerAddr, Request};
 use cluster_http::multipart::is_multipart;
 use cluster_http::respond::Response;
@@ -102,7 +103,12 @@ pub(super) async fn read(
 }
 
 /// Serves a command from another peer, because this peer's daemon has failed with `cause`.
-async fn read_elsewhere(shared: &Shared, command: &str, raw_query: &str, cause: &str) -> Response {
+async fn read_elsewhere(
+    shared: &Shared,
+    command: &str,
+    raw_query: &str,
+    cause: &client::Error,
+) -> Response {
     let query = Query::parse(raw_query);
     let path = query.get("arg");
     if path.is_empty() {

@@ -54,7 +54,7 @@ pub(super) async fn update(context: &Context, query: &Query) -> super::Response 
     };
     let keeps = match options::switch(query, &["unpin"]) {
         Ok(unpin) => unpin == Some(false),
-        Err(message) => return reply::with_status(StatusCode::BAD_REQUEST, &message),
+        Err(cause) => return reply::with_status(StatusCode::BAD_REQUEST, &cause.to_string()),
     };
 
     match perform(context, &from, &to, keeps).await {
@@ -104,8 +104,8 @@ async fn perform(
     Ok((from, to))
 }
 
-/// Returns whether an update is only a faster way to pin. An upper Go peer sends one while it unpins
-/// the old CID, which may therefore be gone already.
+/// Returns whether an update is only a faster way to pin. An upper Go peer sends one while it
+/// unpins the old CID, which may therefore be gone already.
 pub(super) fn is_shortcut(context: &Context, keeps_old_pin: bool) -> bool {
     keeps_old_pin && context.requester == Requester::UpperCluster
 }

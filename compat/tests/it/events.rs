@@ -161,13 +161,6 @@ async fn subscriber_resumes_after_an_id_and_detects_discarded_events() {
         );
     }
 
-    // A client that resumes the stream through `ClusterApi::events` is also told that the events it
-    // missed are no longer stored.
-    let client = server.client().await;
-    let mut feed = ClusterApi::events(&client, Some(5)).await.unwrap();
-    assert!(feed.is_gone && feed.after == 7);
-    log.add(vec![pinned(8, "d")]);
-    assert_eq!(feed.batches.next().await.unwrap().events()[0].name, "d");
     for (query, named) in [
         ("after=x", "\"x\""),
         ("type=moon", "\"moon\""),

@@ -845,3 +845,17 @@ async fn move_and_drain_accept_peer_names_and_ids() {
         204
     );
 }
+
+#[tokio::test]
+async fn only_a_client_that_prefers_error_codes_gets_them() {
+    let server = Served::rest(&HttpApi::rest()).await;
+    let mut step = request("GET", &format!("/allocations/{CID}"));
+    let plain = server.exchange(&step).await;
+
+    step.headers.push(("Prefer".into(), "error-codes".into()));
+    let coded = server.exchange(&step).await;
+
+    assert!(header(&plain, "X-Cluster-Failure").is_empty());
+    assert_eq!(header(&coded, "X-Cluster-Failure"), ["pin_not_found"]);
+    assert_eq!((coded.status, text(&coded.body)), (404, text(&plain.body)));
+}

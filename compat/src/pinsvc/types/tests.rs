@@ -6,7 +6,7 @@ use super::*;
 
 const CID: &str = "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq";
 
-fn query(text: &str) -> Result<ListOptions, String> {
+fn query(text: &str) -> Result<ListOptions, Error> {
     ListOptions::from_query(&Query::parse(text))
 }
 
@@ -64,11 +64,8 @@ fn body_parsing_matches_go() {
         ),
     ];
     for (body, expected) in cases {
-        assert_eq!(
-            Pin::from_body(&body).map(|pin| json::to_string(&pin)),
-            expected,
-            "{body}"
-        );
+        let pin = Pin::from_body(&body).map_err(|error| error.to_string());
+        assert_eq!(pin.map(|pin| json::to_string(&pin)), expected, "{body}");
     }
 }
 
@@ -136,12 +133,12 @@ fn query_errors_have_go_precedence() {
         ),
     ];
     for (text, expected) in cases {
-        assert_eq!(query(text).map(|_| ()), Err(expected.to_owned()), "{text}");
+        assert_eq!(query(text).unwrap_err().message, expected, "{text}");
     }
 }
 
 #[test]
-fn omitted_query_parameters_use_defaults() -> Result<(), String> {
+fn omitted_query_parameters_use_defaults() -> Result<(), Error> {
     let options = query("match=exact&unknown=1&before=&meta=null")?;
     assert_eq!(
         (
@@ -160,7 +157,7 @@ fn omitted_query_parameters_use_defaults() -> Result<(), String> {
 }
 
 #[test]
-fn names_are_matched_by_each_strategy() -> Result<(), String> {
+fn names_are_matched_by_each_strategy() -> Result<(), Error> {
     let cases = [
         ("name=Alpha", "Alpha", true),
         ("name=alpha", "Alpha", false),
@@ -189,7 +186,7 @@ fn names_are_matched_by_each_strategy() -> Result<(), String> {
 }
 
 #[test]
-fn index_query_covers_all_matching_pins() -> Result<(), String> {
+fn index_query_covers_all_matching_pins() -> Result<(), Error> {
     // U+0130 is the only character whose case the index and the list filter fold differently.
     let differs = |letter: &char| {
         let lower = to_lower(&letter.to_string());
@@ -236,7 +233,7 @@ fn index_query_covers_all_matching_pins() -> Result<(), String> {
 }
 
 #[test]
-fn metadata_filter_requires_all_pairs() -> Result<(), String> {
+fn metadata_filter_requires_all_pairs() -> Result<(), Error> {
     let meta = BTreeMap::from([
         ("a".to_owned(), "1".to_owned()),
         ("b".to_owned(), String::new()),

@@ -1,5 +1,5 @@
-//! Decides whether `pin/ls` may tell a client that a CID is pinned. Scripts take that for a promise,
-//! and skip their own `pin add`.
+//! Decides whether `pin/ls` may tell a client that a CID is pinned. Scripts take that for a
+//! promise, and skip their own `pin add`.
 
 use std::time::Duration;
 

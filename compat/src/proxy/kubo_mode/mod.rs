@@ -63,7 +63,7 @@ pub(super) async fn handle(
 ) -> Response {
     let mut call = match Call::parse(command.signature(), arg, request) {
         Ok(call) => call,
-        Err(message) => return reply::plain(StatusCode::BAD_REQUEST, &message),
+        Err(cause) => return reply::plain(StatusCode::BAD_REQUEST, &cause.to_string()),
     };
 
     let Ok(timeout) = call.timeout() else {
@@ -116,7 +116,7 @@ pub(super) async fn within<T>(
 
 /// Resolves an argument, which is a CID or a content path.
 async fn resolve(api: &dyn ClusterApi, arg: &str, is_offline: bool) -> Result<Cid, Failure> {
-    let path = path::parse(arg).map_err(Failure::new)?;
+    let path = path::parse(arg).map_err(|cause| Failure::new(cause.to_string()))?;
     Ok(resolve_like_kubo(api, &path, is_offline).await?)
 }
 

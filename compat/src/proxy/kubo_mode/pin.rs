@@ -4,12 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_api::acknowledgement::Notice;
 use cluster_api::rpc::call::Call;
 use cluster_api::rpc::reply::Reply;
-use cluster_api::{
-    ClusterApi, DaemonResponse, ErrorKind, FetchLimits, FetchProgress, PinRequest, Requester,
-};
+use cluster_api::{ClusterApi, DaemonResponse, FetchLimits, FetchProgress, PinRequest, Requester};
 use cluster_types::api::phrases::ON_ONE_MACHINE;
 use cluster_types::rpc::{Failure, NOT_PINNED};
 use cluster_types::{Cid, PeerId, Pin, PinMode, PinOptions};
@@ -55,11 +52,16 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// Encodes the result of a command. `text` formats the CIDs for `encoding=text`.
-fn pins_line(format: Format, cids: &[Cid], text: impl FnOnce(&[String]) -> String) -> Bytes {
+fn pins_line(
+    context: &Context,
+    format: Format,
+    cids: &[Cid],
+    text: impl FnOnce(&[String]) -> String,
+) -> Bytes {
     let pins = cids.iter().map(|cid| format.encoder.text(cid)).collect();
     let line = Line {
         pins,
-        warning: Notice::current().is_set().then_some(ON_ONE_MACHINE),
+        warning: context.notice.is_set().then_some(ON_ONE_MACHINE),
         ..Line::default()
     };
     format.encode(&line, |line| text(&line.pins))
@@ -160,7 +162,7 @@ pub(super) async fn add(
         }
 
         provide.announce(&context, &cids).await;
-        Ok(pins_line(format, &cids, |pins| {
+        Ok(pins_line(&context, format, &cids, |pins| {
             pins.iter()
                 .map(|cid| format!("pinned {cid} {adverb}\n"))
                 .collect()
@@ -170,7 +172,6 @@ pub(super) async fn add(
     if !call.flag("progress") {
         return Ok(Reply::One(pin_all.await?));
     }
-    let pin_all = Notice::current().scope(pin_all);
     Ok(with_progress(pin_all.boxed(), state, format))
 }
 
@@ -232,7 +233,7 @@ pub(super) async fn rm(
         cids.push(cid);
     }
 
-    Ok(Reply::One(pins_line(format, &cids, |pins| {
+    Ok(Reply::One(pins_line(context, format, &cids, |pins| {
         pins.iter().map(|cid| format!("unpinned {cid}\n")).collect()
     })))
 }
@@ -241,12 +242,10 @@ pub(super) async fn rm(
 /// so that a garbage collection that follows frees the blocks.
 async fn release(context: &Context, pin: &Pin) -> Result<(), Failure> {
     let api = &*context.api;
-    claims::release(context, pin.cid)
-        .await
-        .map_err(|cause| match cause.kind {
-            ErrorKind::NotFound => Failure::new(NOT_PINNED),
-            _ => cause.into(),
-        })?;
+    match claims::release(context, pin.cid).await {
+        Err(cause) if cause.is_not_found() => return Err(Failure::new(NOT_PINNED)),
+        released => released?,
+    }
 
     if context.requester == Requester::User && api.allocation_for_write(pin.cid).await.is_err() {
         let command = format!(
@@ -321,7 +320,10 @@ pub(super) async fn update(
     }
 
     Provide::of(&context.query).announce(context, &[to]).await;
-    Ok(Reply::One(pins_line(format, &[from, to], |pins| {
-        format!("updated {}\n", pins.join(" to "))
-    })))
+    Ok(Reply::One(pins_line(
+        context,
+        format,
+        &[from, to],
+        |pins| format!("updated {}\n", pins.join(" to ")),
+    )))
 }
