@@ -88,7 +88,7 @@ enum Attempt {
     Installed,
     /// No source had a snapshot that is worth installing.
     Unwanted,
-    Failed(PeerId, Failure),
+    Failed(PeerId, Box<Failure>),
 }
 
 /// Returns the pause before an attempt, shortened by up to a half.
@@ -156,7 +156,7 @@ impl SnapshotClient {
                 Err(Failure::Unwanted) => n_unwanted += 1,
                 Err(cause) => {
                     debug!(target: "crdt", %peer, "cannot take its pinset: {cause}");
-                    attempt = Attempt::Failed(peer, cause);
+                    attempt = Attempt::Failed(peer, Box::new(cause));
                 }
             }
         }
