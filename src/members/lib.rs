@@ -30,13 +30,8 @@ pub use self::failure_detector::{FailureDetector, MassFailure, Uptime};
 pub use self::lost_databases::LostDatabases;
 pub use self::member_state::MemberState;
 pub use self::membership::{Contacts, EventSink, Membership, MembershipArgs, Ping};
-pub use self::pinset_sync::PinsetSync;
+pub use self::pinset_sync::{Heads, PinsetSync};
 pub use self::reliance::PinsetUse;
 pub use self::roster::{ABSENT, Roster};
 pub use self::saved::SavedMember;
 pub use self::trust::TrustMonitor;
-
-/// Converts an error of a lower layer into an internal API error with the same message.
-fn internal_error(error: impl std::fmt::Display) -> cluster_api::Error {
-    cluster_api::Error::internal(error.to_string())
-}

@@ -32,7 +32,7 @@ use self::unmet::Unmet;
 use super::failure_detector::FailureDetector;
 use super::lost_databases::LostDatabases;
 use super::registry::{self, CONTACT_PRECISION_NANOS, MemberRegistry};
-use crate::{Bars, SavedMember, internal_error, majority_time};
+use crate::{Bars, SavedMember, majority_time};
 
 /// Before a peer repairs a pin, it waits this many ping intervals for each peer that ranks before
 /// it.
@@ -335,7 +335,7 @@ impl Membership {
             return Ok(peer);
         }
 
-        let mut members = self.consensus.peers().await.map_err(internal_error)?;
+        let mut members = self.consensus.peers().await.map_err(Error::internal)?;
         members.extend(self.listed());
         members.sort_unstable();
         members.dedup();

@@ -26,17 +26,18 @@ use cluster_types::text::enumerate_first;
 use cluster_types::{Cid, PeerId, Pin, PinInfo, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::SharedNetwork;
-use net::rpc::{self, Call, NOTHING};
+use net::rpc::{self, Call, Encoding, Method, NOTHING};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
 use store::{Kv, KvRead, KvWrite, Storage, Table, kv, orphan_candidates, sync_state};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
-use wire::replicas::{Position, decode_position};
+use wire::encoding::no_argument;
+use wire::replicas::{Position, decode_position, encode_position};
 
 use crate::reliance::{Freshness, PinsetUse};
-use crate::{Contacts, MemberState, Membership, internal_error};
+use crate::{Contacts, MemberState, Membership};
 
 /// Timeout for a peer to send its heads.
 const HEADS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,6 +96,21 @@ enum Evidence {
     OldPins,
 }
 
+/// Asks a peer for its position in the history of the pinset.
+pub struct Heads;
+
+impl rpc::Request for Heads {
+    type Reply = Position;
+    // A follower needs the heads too, and gossip shows them to every peer anyway.
+    const METHOD: Method = Method::new("Cluster", "Heads").open();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |_| NOTHING.to_vec(),
+        read: |data| no_argument(data).map(|()| Some(Self)),
+        write_reply: |position| encode_position(&position),
+        read_reply: |_, data, _| decode_position(data),
+    };
+}
+
 /// Finds out whether this peer knows the pinset, and brings it up to date before somebody acts on
 /// it.
 pub struct PinsetSync {
@@ -135,6 +151,7 @@ impl PinsetSync {
         consensus: Arc<dyn Consensus>,
         network: SharedNetwork,
         db: Arc<dyn Storage>,
+        calls: &rpc::Registry,
     ) -> Arc<Self> {
         let peer = network.local_peer();
         let is_alone = membership.named.is_empty() && !membership.has_unnamed;
@@ -156,7 +173,7 @@ impl PinsetSync {
             membership.on_pinset_known();
         }
 
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer,
             rpc: rpc::Client::on(Arc::clone(&network)),
             unanswered: Mutex::new(membership.named.clone()),
@@ -173,7 +190,10 @@ impl PinsetSync {
             membership,
             is_follower: config.follower_mode,
             waiting: Mutex::default(),
-        })
+        });
+
+        calls.serve(&this, |this, Heads| async move { Ok(this.position()) });
+        this
     }
 
     /// Returns whether this peer knows the pinset.
@@ -263,7 +283,9 @@ impl PinsetSync {
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<()> {
-        kv::write_async(&self.db, job).await.map_err(internal_error)
+        kv::write_async(&self.db, job)
+            .await
+            .map_err(Error::internal)
     }
 
     /// Fails unless this peer knows the pinset and has the latest changes of the trusted peers that
@@ -593,12 +615,7 @@ impl PinsetSync {
     }
 
     async fn position_of(&self, peer: PeerId) -> Result<Position, rpc::Error> {
-        let reply = self
-            .rpc
-            .call(peer, Call::Heads, NOTHING.to_vec(), Some(HEADS_TIMEOUT))
-            .await?;
-
-        let position = decode_position(&reply)?;
+        let position = self.rpc.send(peer, &Heads, Some(HEADS_TIMEOUT)).await?;
         self.note_loss(peer, &position);
         Ok(position)
     }

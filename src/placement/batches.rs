@@ -11,16 +11,15 @@ use cluster_types::{Cid, PeerId};
 use futures::future::join_all;
 use net::rpc;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracker::Tracker;
-use wire::custody::{Query, Verification};
+use wire::custody::Verification;
 use wire::replicas::{Evidence, MAX_ASKED};
 
 use super::context::{Context, OFFLINE};
 use super::probe::BATCH_TIMEOUT;
-use super::sizes::{Failure, query_json};
+use super::queries::{Failure, SizesOf, VerifyAll};
 
 /// Maximum number of pins that take the same step concurrently. It fills several batches.
 pub(super) const MAX_CONCURRENT_PINS: usize = 4 * MAX_ASKED;
@@ -85,7 +84,7 @@ impl Batches {
             }
 
             let n_asked = cids.len();
-            let verified = query_all(&context, peer, cids, Query::VerifyAll).await;
+            let verified = query_all(&context, peer, cids, VerifyAll).await;
             verified.unwrap_or_else(|cause| vec![Verification::failed(cause); n_asked])
         };
 
@@ -97,7 +96,7 @@ impl Batches {
     pub(super) async fn size(&self, peer: PeerId, cid: Cid) -> Option<u64> {
         let context = (self.context)()?;
         let send = move |cids| async move {
-            let sizes = query_all(&context, peer, cids, Query::Sizes).await;
+            let sizes = query_all(&context, peer, cids, SizesOf).await;
             sizes.unwrap_or_default()
         };
 
@@ -142,19 +141,18 @@ impl Batches {
 
 /// Puts one query about several CIDs to a peer. There are no answers for a single CID, or if the
 /// peer does not offer the query.
-async fn query_all<T: DeserializeOwned>(
+async fn query_all<T, R: rpc::Request<Reply = Vec<T>>>(
     context: &Context,
     peer: PeerId,
     cids: Vec<Cid>,
-    query: fn(Vec<Cid>) -> Query,
+    query: fn(Vec<Cid>) -> R,
 ) -> Result<Vec<T>, Failure> {
     let n_asked = cids.len();
     if n_asked == 1 {
         return Ok(Vec::new());
     }
 
-    let command = query(cids).to_command();
-    match timeout(BATCH_TIMEOUT, query_json::<Vec<T>>(context, peer, &command)).await {
+    match timeout(BATCH_TIMEOUT, context.query(peer, query(cids))).await {
         Ok(Ok(answers)) if answers.len() == n_asked => Ok(answers),
         Ok(Ok(_) | Err(Failure::Unsupported)) => Ok(Vec::new()),
         Ok(Err(cause)) => Err(cause),

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tracker::Tracker;
-use wire::custody::{Query, Verification};
+use wire::custody::Verification;
 use wire::directives::DirectiveKind;
 use wire::replicas::Evidence;
 
@@ -29,10 +29,11 @@ use super::failback::Failback;
 use super::moves::Moves;
 use super::privacy::MemberPrivacy;
 use super::probe::{BATCH_TIMEOUT, Probe, STATUS_TIMEOUT};
+use super::queries::{Failure, Verify};
 use super::remote_checks::RemoteChecks;
 use super::repo_stats::RepoStats;
 use super::reports::Reports;
-use super::sizes::{Failure, SizeError, query_json};
+use super::sizes::SizeError;
 use super::statements::Statements;
 use super::view::{ClusterView, PeerView};
 use crate::allocator::Zone;
@@ -330,8 +331,7 @@ impl Context {
     }
 
     async fn request_verification(&self, peer: PeerId, cid: &Cid) -> Verification {
-        let command = Query::Verify(*cid).to_command();
-        match tokio::time::timeout(STATUS_TIMEOUT, query_json(self, peer, &command)).await {
+        match tokio::time::timeout(STATUS_TIMEOUT, self.query(peer, Verify(*cid))).await {
             Ok(Ok(verification)) => verification,
             Ok(Err(Failure::Unsupported)) => self.verify_without_query(peer, cid).await,
             Ok(Err(cause)) => Verification::failed(cause),

@@ -19,8 +19,8 @@ use super::context::Context;
 use super::inquiry::{Inquiry, Question};
 use super::ipns_keys::{self, LastKey};
 use super::mfs_root::{self, Unprotected};
+use super::verification;
 use super::view::ClusterView;
-use super::{failed, verification};
 
 /// Number of pages that are asked about concurrently.
 const MAX_CONCURRENT_PAGES: usize = 4;
@@ -65,7 +65,7 @@ pub(super) fn unreadable_elsewhere(context: Arc<Context>, peer: PeerId) -> Items
             });
             future::ok(row)
         })
-        .map_err(failed)
+        .map_err(Error::internal)
         .boxed()
 }
 
@@ -77,7 +77,7 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
 
         let mfs = mfs_root::unprotected(&context, peer)
             .await
-            .map_err(failed)?;
+            .map_err(Error::internal)?;
         let root = mfs.as_ref().and_then(Unprotected::root);
         let mfs_row = mfs.map(|mfs| mfs_row(&context, peer, &mfs));
 
@@ -95,7 +95,7 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
         let pins = survey(context, peer, goal, pages)
             .try_filter_map(|inquiry| future::ok(at_risk(inquiry)))
             .try_filter(move |row| future::ready(Some(row.cid) != root))
-            .map_err(failed);
+            .map_err(Error::internal);
         let mut rows = pins.chain(stream::iter(outside_pinset)).boxed();
 
         // An outdated pinset can show that the peer is needed, but not that it is safe.
@@ -112,7 +112,9 @@ fn list_refused(context: Arc<Context>, peer: PeerId, goal: Goal) -> Items<PinAtR
 /// Returns the row of an MFS that is not safe, or an error if not even an old root is known.
 fn mfs_row(context: &Context, peer: PeerId, mfs: &Unprotected) -> Result<PinAtRisk, Error> {
     let Some(cid) = mfs.root() else {
-        return Err(failed(mfs.explain(&context.membership, &peer).text));
+        return Err(Error::internal(
+            mfs.explain(&context.membership, &peer).text,
+        ));
     };
 
     Ok(PinAtRisk {

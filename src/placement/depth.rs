@@ -2,11 +2,10 @@
 
 use cluster_types::{Cid, PeerId};
 use tokio::time::timeout;
-use wire::custody::{Possessions, Query};
 
 use super::context::Context;
 use super::probe::BATCH_TIMEOUT;
-use super::sizes::{Failure, query_json};
+use super::queries::{Failure, PossessionOf};
 
 /// Whether a pin may become direct.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +19,6 @@ pub enum DepthChange {
 
 /// Asks each of the `holders` a question that only peers understand which can lower a pin.
 pub(super) async fn ask(context: &Context, cid: Cid, holders: &[PeerId]) -> DepthChange {
-    let command = Query::Possession(vec![cid]).to_command();
     let mut change = DepthChange::Possible;
 
     for peer in holders.iter().filter(|peer| **peer != context.peer) {
@@ -29,7 +27,7 @@ pub(super) async fn ask(context: &Context, cid: Cid, holders: &[PeerId]) -> Dept
             continue;
         }
 
-        let response = query_json::<Possessions>(context, *peer, &command);
+        let response = context.query(*peer, PossessionOf(vec![cid]));
         match timeout(BATCH_TIMEOUT, response).await {
             Ok(Ok(_)) => {}
             Ok(Err(Failure::Unsupported)) => return DepthChange::Impossible,

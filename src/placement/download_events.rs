@@ -13,12 +13,12 @@ use cluster_types::{Cid, PeerId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use wire::custody::{Finished, Query};
+use wire::custody::Finished;
 use wire::statements::fingerprint;
 
 use super::context::Context;
 use super::probe::BATCH_TIMEOUT;
-use super::sizes::query_json;
+use super::queries::FinishedAfter;
 
 /// The pause after each response grows with the number of awaited pins, so that those which finish
 /// meanwhile take their next steps together.
@@ -145,8 +145,7 @@ impl Arrivals {
         if !context.is_trusted(&peer) || !context.network.speaks(&peer, wire::tokens::PROTOCOL) {
             return None;
         }
-        let command = Query::Finished(n_known).to_command();
-        let response = timeout(BATCH_TIMEOUT, query_json(context, peer, &command));
+        let response = timeout(BATCH_TIMEOUT, context.query(peer, FinishedAfter(n_known)));
         response.await.ok()?.ok()
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_types::PeerId;
 use futures::future::join_all;
-use net::rpc::{self, Call};
+use net::rpc::{self, Encoding, Method};
 use parking_lot::Mutex;
 use tracing::error;
 use wire::directives::{self as messages, DirectiveKind, Exchange};
@@ -193,15 +193,28 @@ async fn with(context: &Context, mut peers: Vec<PeerId>) -> Vec<PeerId> {
     join_all(exchanges).await.into_iter().flatten().collect()
 }
 
+/// Gives a member all records of this peer, and gets all of its own.
+pub(super) struct ExchangeRecords(pub(super) Exchange);
+
+impl rpc::Request for ExchangeRecords {
+    type Reply = Exchange;
+    const METHOD: Method = Method::new("Cluster", "Directives");
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| messages::encode_exchange(&request.0),
+        read: |data| Ok(Some(Self(messages::decode_exchange(data)?))),
+        write_reply: |own| messages::encode_exchange(&own),
+        read_reply: |_, data, _| messages::decode_exchange(data),
+    };
+}
+
 /// Sends all records to a member and, if the member is trusted, merges the records in its response.
 /// Returns whether the member can move pins.
 async fn request(context: &Context, peer: PeerId) -> Result<bool, rpc::Error> {
-    let argument = messages::encode_exchange(&own(context));
-    let reply = context
+    let request = ExchangeRecords(own(context));
+    let theirs = context
         .rpc
-        .call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT))
+        .send(peer, &request, Some(EXCHANGE_TIMEOUT))
         .await?;
-    let theirs = messages::decode_exchange(&reply)?;
     if !context.consensus.is_trusted(&peer) {
         return Ok(false);
     }

@@ -13,13 +13,13 @@ use members::Uptime;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tracker::FailureCursor;
-use wire::custody::{Failures, Query};
+use wire::custody::Failures;
 use wire::replicas::Reason;
 
 use super::context::Context;
 use super::controller::MAX_ATTEMPTS;
 use super::probe::BATCH_TIMEOUT;
-use super::sizes::query_json;
+use super::queries::FailuresAfter;
 
 /// Number of failures that one page covers.
 const PAGE_FAILURES: usize = 512;
@@ -128,8 +128,7 @@ async fn ask(context: &Context, peer: PeerId, after: u64) -> Option<Failures> {
         return Some(own(context, after));
     }
 
-    let command = Query::Failures(after).to_command();
-    let response = timeout(BATCH_TIMEOUT, query_json(context, peer, &command));
+    let response = timeout(BATCH_TIMEOUT, context.query(peer, FailuresAfter(after)));
     response.await.ok()?.ok()
 }
 

@@ -12,13 +12,12 @@ use state::consensus;
 use tokio::time::timeout;
 use tracing::debug;
 use tracker::{Handover, ReplicaCheck};
-use wire::custody::Query;
 
 use super::context::Context;
 use super::coverage::{self, Goal};
 use super::inquiry::{Inquiry, Question};
 use super::probe::BATCH_TIMEOUT;
-use super::sizes::query_json;
+use super::queries::Lost;
 
 /// The tracker's way to the release rule.
 pub(super) struct HandoverCheck(pub(super) Weak<Context>);
@@ -67,10 +66,9 @@ impl ReplicaCheck for HandoverCheck {
         };
 
         // One peer that knows is enough, and Go peers refuse the message.
-        let command = Query::Lost(pin.cid).to_command();
         let peers = pin.allocations.iter().flatten();
         let online = peers.filter(|peer| context.membership.is_online(peer));
-        let calls = online.map(|peer| query_json::<bool>(&context, *peer, &command));
+        let calls = online.map(|peer| context.query(*peer, Lost(pin.cid)));
         if timeout(BATCH_TIMEOUT, join_all(calls)).await.is_err() {
             debug!(target: "cluster", cid = %pin.cid, "a peer has not heard of the lost replica");
         }

@@ -2,22 +2,22 @@
 //! lost with its key, so such a key counts as a last replica.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::{PeerId, PinAtRisk, parse_peer_id};
 use futures::future::join_all;
 use members::Membership;
+use net::rpc::{Encoding, Method, Registry, Request};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
+use wire::encoding::to_json;
 
 use super::context::Context;
 use super::exchange;
 use super::inquiry::Explanation;
-use super::sizes::query_bytes;
-
-/// The command of `IPFSConnector.Query` that asks for the keys of a daemon.
-pub const IPNS_KEYS_QUERY: &str = "ipns/keys";
+use super::queries::daemon_failure;
 
 /// Timeout for a member to list its keys.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,10 +36,30 @@ const REFUSAL_PAUSE: Duration = Duration::from_mins(10);
 /// may never use.
 const INITIAL_PATH: &[u8] = b"/ipfs/QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
 
+/// Asks a peer for the keys of its daemon.
+#[derive(Default)]
+struct ListKeys;
+
+impl Request for ListKeys {
+    type Reply = Vec<IpnsKey>;
+    const METHOD: Method = Method::command("ipns/keys").with_output_limit(MAX_LISTING_BYTES);
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        // The fields are sent in alphabetical order.
+        write_reply: |keys| to_json(&serde_json::json!(keys)),
+        ..Encoding::<Self>::BARE_COMMAND
+    };
+}
+
+pub(super) fn serve(calls: &Registry, context: &Arc<Context>) {
+    calls.serve(context, |context, ListKeys| async move {
+        own(&context).await.map_err(daemon_failure)
+    });
+}
+
 /// A key in the keystore of a daemon, in the form of `key/list`. The key's secret is never read.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct IpnsKey {
+struct IpnsKey {
     name: String,
     id: String,
     /// Whether the daemon has had a record of the key's IPNS name.
@@ -83,7 +103,7 @@ impl LastKey {
 }
 
 /// Lists the keys of this peer's daemon, and tells the members which of them are published.
-pub(super) async fn own(context: &Context) -> Result<Vec<IpnsKey>, kubo::Error> {
+async fn own(context: &Context) -> Result<Vec<IpnsKey>, kubo::Error> {
     let Listing { mut keys } = context.ipfs.call("key/list?l=true").await?;
 
     // A key stays published if its record has expired while the daemon was stopped.
@@ -193,7 +213,6 @@ async fn ask(context: &Context, peer: PeerId) -> Option<Vec<IpnsKey>> {
         return None;
     }
 
-    let query = query_bytes(&context.rpc, peer, IPNS_KEYS_QUERY, MAX_LISTING_BYTES);
-    let body = timeout(LISTING_TIMEOUT, query).await.ok()?.ok()?;
-    serde_json::from_slice(&body).ok()
+    let query = context.query(peer, ListKeys);
+    timeout(LISTING_TIMEOUT, query).await.ok()?.ok()
 }

@@ -46,6 +46,7 @@ mod permits;
 mod plan;
 mod privacy;
 mod probe;
+pub mod queries;
 mod rate_limit;
 mod rebalance;
 mod rebalance_plan;
@@ -68,16 +69,10 @@ pub use self::conditions::{Conditions, RepairState};
 pub use self::context::FREE_SPACE;
 pub use self::depth::DepthChange;
 pub use self::holders::Holders;
-pub use self::ipns_keys::{IPNS_KEYS_QUERY, IpnsKey};
-pub use self::mfs_root::{MFS_ROOT_QUERY, has_mfs_gaps, read_mfs_root};
+pub use self::mfs_root::{has_mfs_gaps, read_mfs_root};
 pub use self::move_commands::MoveCommands;
 pub use self::peer_commands::PeerCommands;
-pub use self::privacy::{MemberPrivacy, PRIVACY_QUERY};
+pub use self::privacy::MemberPrivacy;
 pub use self::service::{Placement, PlacementArgs};
 pub use self::statements::Acceptance;
 pub use self::view::ClusterView;
-
-/// Converts an error of a lower layer to an internal API error.
-fn failed(error: impl std::fmt::Display) -> cluster_api::Error {
-    cluster_api::Error::internal(error.to_string())
-}

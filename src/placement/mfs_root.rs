@@ -1,26 +1,25 @@
 //! Finds out whether a member's MFS has writes that the pinset does not cover. The pinset has a
 //! root only some time after a write.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::api::phrases::MFS_GAPS_KEY;
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, PartyKind, PeerId, Pin, PinQuery, parse_cid};
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 use members::Membership;
-use serde::Deserialize;
+use net::rpc::{Encoding, Method, Registry, Request};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::Context;
+use super::exchange;
 use super::inquiry::Explanation;
-use super::sizes::{Failure, query_json};
-use super::{exchange, failed};
-
-/// The command of `IPFSConnector.Query` that asks for the root of a replicated MFS.
-pub const MFS_ROOT_QUERY: &str = "mfs/root";
+use super::queries::Failure;
 
 /// Timeout for a member to report its root.
 const ROOT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,8 +37,24 @@ struct Stat {
     blocks: u64,
 }
 
-/// The response to [`MFS_ROOT_QUERY`].
-#[derive(Deserialize)]
+/// Asks a peer for the root of its replicated MFS.
+#[derive(Default)]
+struct GetRoot;
+
+impl Request for GetRoot {
+    type Reply = Response;
+    const METHOD: Method = Method::command("mfs/root");
+    const ENCODING: Encoding<Self> = Encoding::<Self>::BARE_COMMAND;
+}
+
+pub(super) fn serve(calls: &Registry, context: &Arc<Context>) {
+    calls.serve(context, |context, GetRoot| async move {
+        let hash = own(&context).await?.as_ref().map(Cid::to_string);
+        Ok(Response { hash })
+    });
+}
+
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Response {
     hash: Option<String>,
@@ -98,12 +113,12 @@ impl Unprotected {
 pub async fn read_mfs_root(ipfs: &kubo::Client) -> Result<Option<Cid>> {
     // A daemon that has lost the root block would search for it until the request times out.
     let stat = ipfs.call("files/stat?arg=/&offline=true").await;
-    let root: Stat = stat.map_err(failed)?;
+    let root: Stat = stat.map_err(Error::internal)?;
     if root.blocks == 0 {
         return Ok(None);
     }
 
-    parse_cid(&root.hash).map(Some).map_err(failed)
+    parse_cid(&root.hash).map(Some).map_err(Error::internal)
 }
 
 /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all. If
@@ -171,7 +186,7 @@ async fn wait_until_pinned(context: &Context, peer: PeerId) -> Result<Option<Pee
     let asked_at = Time::now();
     let deadline = Instant::now() + PIN_TIMEOUT;
     while Instant::now() < deadline {
-        match unprotected(context, peer).await.map_err(failed)? {
+        match unprotected(context, peer).await.map_err(Error::internal)? {
             Some(Unprotected::Unpinned(_)) => sleep(POLL_EVERY).await,
             Some(Unprotected::Unknown(_)) => return Ok(Some(peer)),
             None => return Ok(None),
@@ -179,13 +194,13 @@ async fn wait_until_pinned(context: &Context, peer: PeerId) -> Result<Option<Pee
     }
 
     // An MFS that keeps changing is always ahead of its pin.
-    let last = last_pinned(context, &peer).await.map_err(failed)?;
+    let last = last_pinned(context, &peer).await.map_err(Error::internal)?;
     if last.is_some_and(|(pinned_at, _)| pinned_at > asked_at) {
         return Ok(None);
     }
 
     let name = context.membership.label_of(&peer);
-    Err(failed(format!(
+    Err(Error::internal(format!(
         "the latest files in the MFS of {name} are not pinned yet"
     )))
 }
@@ -199,7 +214,7 @@ async fn ask(context: &Context, peer: PeerId) -> Root {
         return Root::Unknown;
     }
 
-    match query_json::<Response>(context, peer, MFS_ROOT_QUERY).await {
+    match context.query(peer, GetRoot).await {
         Ok(Response { hash }) => {
             let root = hash.as_deref().map(parse_cid).transpose();
             root.map_or(Root::Unknown, found)

@@ -7,19 +7,32 @@ use cluster_api::{Error, Items, Result};
 use cluster_types::{Cid, MoveProgress, PeerId, Pin, PinMove, PinType};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use net::rpc::Call;
+use net::rpc::{self, Encoding, Method, Registry};
 use store::move_requests::Move;
 use wire::moves::MovesRequest;
 
 use super::context::{COMMAND_TIMEOUT, Context};
 use super::controller::{Controller, Lane};
-use super::failed;
 use super::plan::{Health, Replication, Situation, Step};
 use super::rebalance::Rebalance;
 use super::space::Demand;
 
 /// Maximum number of unfinished moves that each member lists in a progress response.
 const MAX_LISTED_MOVES: usize = 100;
+
+/// Lists or cancels the moves of a member.
+struct ListMoves(MovesRequest);
+
+impl rpc::Request for ListMoves {
+    type Reply = MoveProgress;
+    const METHOD: Method = Method::new("Cluster", "Moves").with_pins();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| wire::moves::encode_request(&request.0),
+        read: |data| Ok(Some(Self(wire::moves::decode_request(data)?))),
+        write_reply: |progress| wire::moves::encode_progress(&progress),
+        read_reply: |_, data, from| wire::moves::decode_progress(data, from),
+    };
+}
 
 /// Validates the `pin move` and `rebalance` commands, and stores the resulting replica moves for
 /// the placement controller to carry out.
@@ -30,6 +43,12 @@ pub struct MoveCommands {
 }
 
 impl MoveCommands {
+    pub(super) fn serve(&self, calls: &Registry) {
+        calls.serve(self, |this, ListMoves(request)| async move {
+            Ok(this.own_moves(request).await?)
+        });
+    }
+
     /// Moves one replica of a pin to another peer.
     pub async fn move_pin(&self, pin: Pin, to: &str, from: Option<&str>) -> Result<PinMove> {
         self.context.membership.refresh().await;
@@ -63,7 +82,10 @@ impl MoveCommands {
 
         let moves = &self.context.moves;
         moves.begin();
-        moves.add(vec![move_request]).await.map_err(failed)?;
+        moves
+            .add(vec![move_request])
+            .await
+            .map_err(Error::internal)?;
         self.context.report_due.notify_one();
         self.controller.try_submit(cid, Lane::User);
 
@@ -80,7 +102,7 @@ impl MoveCommands {
     /// unfinished move.
     fn move_request(&self, pin: &Pin, peers: &[PeerId], from: PeerId, to: PeerId) -> Result<Move> {
         let cid = pin.cid;
-        let reason = match self.context.moves.of(&cid).map_err(failed)? {
+        let reason = match self.context.moves.of(&cid).map_err(Error::internal)? {
             // A request to move the replica back replaces the unfinished move.
             Some(existing) if (existing.from, existing.to) == (to, from) => {
                 return Ok(Move {
@@ -184,23 +206,20 @@ impl MoveCommands {
             return self.own_moves(request).await.map(Some);
         }
 
-        let argument = wire::moves::encode_request(&request);
+        let request = ListMoves(request);
         let cause = match context
             .rpc
-            .call(peer, Call::Moves, argument, Some(COMMAND_TIMEOUT))
+            .send(peer, &request, Some(COMMAND_TIMEOUT))
             .await
         {
-            Ok(reply) => {
-                return wire::moves::decode_progress(&reply, peer)
-                    .map(Some)
-                    .map_err(failed);
-            }
+            Ok(progress) => return Ok(Some(progress)),
+            Err(rpc::Error::Reply(cause)) => return Err(Error::internal(cause)),
             Err(cause) => cause,
         };
 
         let moving = context.reports.senders(|report| report.moves > 0);
         if moving.contains(&peer) {
-            return Err(failed(format!(
+            return Err(Error::internal(format!(
                 "{peer} is moving pins and does not respond: {cause}"
             )));
         }
@@ -210,7 +229,7 @@ impl MoveCommands {
 
     /// Lists or cancels this peer's moves. For a cancellation, `cancelled` counts only the moves
     /// that this request cancelled.
-    pub async fn own_moves(&self, request: MovesRequest) -> Result<MoveProgress> {
+    async fn own_moves(&self, request: MovesRequest) -> Result<MoveProgress> {
         let Context {
             moves,
             consensus,
@@ -220,13 +239,13 @@ impl MoveCommands {
 
         let mut n_cancelled = None;
         if request.cancels {
-            n_cancelled = Some(moves.cancel(request.cid).await.map_err(failed)?);
+            n_cancelled = Some(moves.cancel(request.cid).await.map_err(Error::internal)?);
             self.context.report_due.notify_one();
         }
 
         let listed = moves
             .page(None, MAX_LISTED_MOVES)
-            .map_err(failed)?
+            .map_err(Error::internal)?
             .into_iter()
             .map(|Move { cid, from, to, .. }| {
                 let pin = consensus.pinset().get(&cid).ok().flatten();

@@ -6,18 +6,32 @@ use std::time::Duration;
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{Drain, Maintenance, PeerId};
-use net::rpc::Call;
+use net::rpc::{self, Encoding, Method, NOTHING, Registry};
 use tracing::{info, warn};
-use wire::directives::{Directive, DirectiveKind, Exchange};
+use wire::directives::{Directive, DirectiveKind};
 use wire::moves::DrainOrder;
 
 use super::context::{COMMAND_TIMEOUT, Context};
 use super::drains::{Drains, Progress};
+use super::exchange::{self, ExchangeRecords};
 use super::scanner::Scanner;
-use super::{exchange, failed};
 
 /// How long the removal of a member waits for its pins to move.
 const EVACUATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Starts or ends a drain on a member that does not replicate drain records.
+struct OrderDrain(DrainOrder);
+
+impl rpc::Request for OrderDrain {
+    type Reply = ();
+    const METHOD: Method = Method::new("Cluster", "Drain");
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| wire::moves::encode_order(&request.0),
+        read: |data| Ok(Some(Self(wire::moves::decode_order(data)?))),
+        write_reply: |()| NOTHING.to_vec(),
+        read_reply: |_, _, _| Ok(()),
+    };
+}
 
 /// Turns drain and maintenance commands into replicated records (directives), and sends those to
 /// the other members.
@@ -29,6 +43,19 @@ pub struct PeerCommands {
 }
 
 impl PeerCommands {
+    pub(super) fn serve(&self, calls: &Registry) {
+        calls.serve(self, |this, OrderDrain(order)| async move {
+            Ok(this.on_drain_order(order).await?)
+        });
+        calls.serve(
+            &self.context,
+            |context, ExchangeRecords(theirs)| async move {
+                let own = exchange::serve(&context, theirs).await;
+                own.map_err(rpc::Failure::method)
+            },
+        );
+    }
+
     /// Returns whether a peer is drained.
     pub fn is_drained(&self, peer: &PeerId) -> bool {
         if self
@@ -71,7 +98,11 @@ impl PeerCommands {
 
         let Progress {
             left, everywhere, ..
-        } = self.drains.first_count(peer).await.map_err(failed)?;
+        } = self
+            .drains
+            .first_count(peer)
+            .await
+            .map_err(Error::internal)?;
         let mut directive = Directive {
             successor,
             ..self.directive(peer, DirectiveKind::Drain, true)
@@ -172,7 +203,7 @@ impl PeerCommands {
 
     /// Tells `mover`, which does not replicate drain records, to end its drain of `peer`.
     async fn end_foreign_drain(&self, peer: PeerId, mover: PeerId) -> Result<()> {
-        let order = wire::moves::encode_order(&DrainOrder {
+        let order = OrderDrain(DrainOrder {
             peer,
             to: None,
             is_end: true,
@@ -180,12 +211,9 @@ impl PeerCommands {
         });
 
         let rpc = &self.context.rpc;
-        match rpc
-            .call(mover, Call::Drain, order, Some(COMMAND_TIMEOUT))
-            .await
-        {
-            Ok(_) => Ok(()),
-            Err(cause) => Err(failed(format!(
+        match rpc.send(mover, &order, Some(COMMAND_TIMEOUT)).await {
+            Ok(()) => Ok(()),
+            Err(cause) => Err(Error::internal(format!(
                 "{mover} does not end the drain of {peer}: {cause}"
             ))),
         }
@@ -198,9 +226,12 @@ impl PeerCommands {
 
     /// Handles a drain command from a member that runs an older build, which does not replicate
     /// drain records.
-    pub async fn on_drain_order(&self, order: DrainOrder) -> Result<()> {
+    async fn on_drain_order(&self, order: DrainOrder) -> Result<()> {
+        if self.context.config.follower_mode {
+            return Err(Error::follower());
+        }
         if order.is_end && !self.is_drained(&order.peer) {
-            return Err(failed(format!("{} is not drained", order.peer)));
+            return Err(Error::internal(format!("{} is not drained", order.peer)));
         }
 
         let directive = self.directive(order.peer, DirectiveKind::Drain, !order.is_end);
@@ -211,13 +242,7 @@ impl PeerCommands {
                 ..directive
             }])
             .await
-            .map_err(failed)
-    }
-
-    /// Merges the drain and maintenance records of another member, and responds with this peer's
-    /// records.
-    pub async fn on_directives(&self, theirs: Exchange) -> Result<Exchange> {
-        exchange::serve(&self.context, theirs).await.map_err(failed)
+            .map_err(Error::internal)
     }
 
     /// Begins or ends the maintenance of a peer.
@@ -316,7 +341,7 @@ impl PeerCommands {
             .directives
             .merge(vec![directive])
             .await
-            .map_err(failed)?;
+            .map_err(Error::internal)?;
         exchange::with_all(&self.context).await;
         Ok(())
     }

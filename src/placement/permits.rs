@@ -23,7 +23,7 @@ pub(super) enum ReallocationError {
     NoPermit(PeerId),
     /// With the new allocations, the pin would be too large to replicate.
     #[error("{0}")]
-    TooLarge(String),
+    TooLarge(wire::crdt_pb::ValueTooLarge),
 }
 
 /// A step that the release rule has judged.

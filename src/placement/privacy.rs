@@ -23,10 +23,10 @@ use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
 use cluster_types::{PeerId, Privacy};
 use futures::future::join_all;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use members::{Membership, Ping};
 use net::monitor::{Monitor, PING};
-use net::rpc::Call;
+use net::rpc::{Call, Encoding, Method};
 use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::Consensus;
@@ -34,8 +34,15 @@ use store::{Kv, Table, kv, meta};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-/// The command of `IPFSConnector.Query` whose response is the peer's [`Privacy`] in JSON.
-pub const PRIVACY_QUERY: &str = "privacy";
+/// Asks a peer for the privacy of its daemon.
+#[derive(Default)]
+pub(super) struct GetPrivacy;
+
+impl rpc::Request for GetPrivacy {
+    type Reply = Privacy;
+    const METHOD: Method = Method::command("privacy").also_for_public_members();
+    const ENCODING: Encoding<Self> = Encoding::<Self>::BARE_COMMAND;
+}
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -467,26 +474,16 @@ impl MemberPrivacy {
 
     /// Asks a member for its privacy. Returns `None` if it does not know or refuses the question.
     async fn ask(&self, peer: PeerId) -> Result<Option<Privacy>, rpc::Error> {
-        let command = wire::daemon::encode_bytes(PRIVACY_QUERY.as_bytes());
-        let replies = rpc::Client::on(Arc::clone(&self.network)).stream(
-            peer,
-            Call::Query,
-            stream::iter([command.into()]).boxed(),
-        );
-
-        // The first reply has the headers.
-        let body = replies.take(2).try_collect::<Vec<_>>();
-        match timeout(QUERY_TIMEOUT, body).await {
-            Ok(Ok(replies)) => {
-                let json = replies.get(1).map(|body| wire::daemon::decode_bytes(body));
-                let json = json.transpose()?.unwrap_or_default();
-                Ok(serde_json::from_slice(&json).ok())
-            }
-            Ok(Err(
-                rpc::Error::Method(_) | rpc::Error::Server(_) | rpc::Error::Authorization(_),
-            )) => Ok(None),
-            Ok(Err(cause)) => Err(cause),
-            Err(_elapsed) => Err(rpc::Error::Deadline(QUERY_TIMEOUT)),
+        let client = rpc::Client::on(Arc::clone(&self.network));
+        match client.send(peer, &GetPrivacy, Some(QUERY_TIMEOUT)).await {
+            Ok(privacy) => Ok(Some(privacy)),
+            Err(
+                rpc::Error::Method(_)
+                | rpc::Error::Server(_)
+                | rpc::Error::Authorization(_)
+                | rpc::Error::Command(_),
+            ) => Ok(None),
+            Err(cause) => Err(cause),
         }
     }
 }

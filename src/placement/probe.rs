@@ -13,8 +13,10 @@ use parking_lot::Mutex;
 use state::Pinset;
 use tokio::time::Instant;
 use wire::custody::Verification;
-use wire::msgpack::{Reader, Writer};
+use wire::msgpack::Writer;
 use wire::replicas::{Evidence, Reason};
+
+use super::queries::{Holds, Replicas};
 
 /// Timeout for a peer to report the status of a pin.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,11 +64,7 @@ impl Probe {
             .is_some_and(|at| at.elapsed() < FALLBACK_FOR);
         if !is_rejected {
             match self.call_replicas(peer, cids).await {
-                Ok(reply) => {
-                    let replicas = wire::replicas::decode(&reply, cids.len());
-                    return replicas
-                        .unwrap_or_else(|cause| vec![Evidence::unknown(cause); cids.len()]);
-                }
+                Ok(replicas) => return replicas,
                 Err(rpc::Error::Server(_)) => self.note_rejection(peer),
                 Err(cause) => return vec![no_response(&cause); cids.len()],
             }
@@ -80,15 +78,16 @@ impl Probe {
         statuses.buffered(MAX_CONCURRENT_STATUSES).collect().await
     }
 
-    async fn call_replicas(&self, peer: PeerId, cids: &[Cid]) -> Result<bytes::Bytes, rpc::Error> {
+    async fn call_replicas(&self, peer: PeerId, cids: &[Cid]) -> Result<Vec<Evidence>, rpc::Error> {
         let limit = if cids.len() > 1 {
             BATCH_TIMEOUT
         } else {
             STATUS_TIMEOUT
         };
-        let argument = wire::replicas::encode_request(cids);
+        let request = Replicas(cids.to_vec());
 
-        self.call(peer, Call::Replicas, argument, limit).await
+        self.call(peer, self.rpc.send(peer, &request, Some(limit)))
+            .await
     }
 
     /// Returns whether a peer has lately rejected `PinTracker.Replicas`.
@@ -104,29 +103,21 @@ impl Probe {
     }
 
     async fn status(&self, peer: PeerId, cid: &Cid) -> Result<PinInfo, rpc::Error> {
-        let reply = self.call_about(peer, Call::Status, cid).await?;
+        let argument = Writer::one(|out| out.cid(cid));
+        let called = self
+            .rpc
+            .call(peer, Call::Status, argument, Some(STATUS_TIMEOUT));
+        let reply = self.call(peer, called).await?;
         Ok(wire::status::decode(&reply, peer)?)
-    }
-
-    async fn call_about(
-        &self,
-        peer: PeerId,
-        call: Call,
-        cid: &Cid,
-    ) -> Result<bytes::Bytes, rpc::Error> {
-        self.call(peer, call, Writer::one(|out| out.cid(cid)), STATUS_TIMEOUT)
-            .await
     }
 
     /// Calls a peer. Fails immediately if it has stopped sending pings, or if a call to it has just
     /// timed out.
-    async fn call(
+    async fn call<T>(
         &self,
         peer: PeerId,
-        call: Call,
-        argument: Vec<u8>,
-        limit: Duration,
-    ) -> Result<bytes::Bytes, rpc::Error> {
+        called: impl Future<Output = Result<T, rpc::Error>>,
+    ) -> Result<T, rpc::Error> {
         if self.membership.is_missing(&peer) {
             return Err(rpc::Error::Gone);
         }
@@ -134,7 +125,7 @@ impl Probe {
             return Err(rpc::Error::Deadline(STATUS_TIMEOUT));
         }
 
-        let reply = self.rpc.call(peer, call, argument, Some(limit)).await;
+        let reply = called.await;
         if matches!(reply, Err(rpc::Error::Deadline(_))) {
             self.timed_out_at.lock().insert(peer, Instant::now());
         }
@@ -150,9 +141,11 @@ impl Probe {
     /// Has a peer that does not offer the query verify its replica. Such a peer says only yes or
     /// no.
     pub(super) async fn holds(&self, peer: PeerId, cid: &Cid) -> Verification {
-        match self.call_about(peer, Call::Holds, cid).await {
-            Ok(reply) if Reader::new(&reply).bool().unwrap_or(false) => Verification::Whole,
-            Ok(_) => Verification::waiting("it has not verified the replica yet"),
+        let request = Holds(*cid);
+        let called = self.rpc.send(peer, &request, Some(STATUS_TIMEOUT));
+        match self.call(peer, called).await {
+            Ok(true) => Verification::Whole,
+            Ok(false) => Verification::waiting("it has not verified the replica yet"),
             // Go peers do not implement the call, so their status is the best evidence. Even one
             // that has refused its status is assumed to have the pin, because otherwise an
             // untrusted peer could never remove its own replica.

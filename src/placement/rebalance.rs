@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::context::Context;
-use super::failed;
 use super::plan::Replication;
 use super::rebalance_plan::{Load, RebalancePlan};
 use super::sizes::SizeError;
@@ -83,7 +82,7 @@ impl Rebalance {
             return Ok(None);
         }
 
-        let Some(page) = self.pages.try_next().await.map_err(failed)? else {
+        let Some(page) = self.pages.try_next().await.map_err(Error::internal)? else {
             if self.plan.is_some() {
                 return Ok(None);
             }
@@ -127,7 +126,7 @@ impl Rebalance {
 
         if !move_requests.is_empty() {
             let added = self.context.moves.add(move_requests).await;
-            added.map_err(failed)?;
+            added.map_err(Error::internal)?;
         }
         Ok(Some(moves))
     }

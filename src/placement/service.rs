@@ -24,7 +24,6 @@ use store::Kv;
 use tokio::sync::{Notify, watch};
 use tracker::Tracker;
 
-use super::MemberPrivacy;
 use super::batches::Batches;
 use super::conditions::Conditions;
 use super::context::Context;
@@ -41,6 +40,7 @@ use super::move_commands::MoveCommands;
 use super::moves::Moves;
 use super::peer_commands::PeerCommands;
 use super::plan::Replication;
+use super::privacy::{GetPrivacy, MemberPrivacy};
 use super::probe::Probe;
 use super::remote_checks::{RemoteChecks, review_findings, suspects};
 use super::repo_stats::RepoStats;
@@ -80,6 +80,8 @@ pub struct PlacementArgs {
     pub network: SharedNetwork,
     /// Client for RPC calls to other peers.
     pub rpc: rpc::Client,
+    /// Takes the handlers of the calls that placement serves.
+    pub calls: rpc::Registry,
     /// Tells whether this peer knows the pinset.
     pub sync: Arc<PinsetSync>,
     /// Client of this peer's IPFS daemon.
@@ -118,6 +120,7 @@ impl Placement {
             monitor,
             network,
             rpc,
+            calls,
             sync,
             ipfs,
             tracker,
@@ -191,6 +194,16 @@ impl Placement {
             context: Arc::clone(&context),
             controller: Arc::clone(&controller),
         };
+
+        peers.serve(&calls);
+        moves.serve(&calls);
+        super::queries::serve(&calls, &context);
+        super::sizes::serve(&calls, &context);
+        super::mfs_root::serve(&calls, &context);
+        super::ipns_keys::serve(&calls, &context);
+        calls.serve(&context, |context, GetPrivacy| async move {
+            Ok(context.privacy.examine_own().await)
+        });
 
         let placement = Self {
             context,
@@ -379,11 +392,6 @@ impl Placement {
     /// Returns whether a peer is drained or in maintenance, and so may stop at any moment.
     pub fn is_departing(&self, peer: &PeerId) -> bool {
         self.view().peer(peer).is_departing()
-    }
-
-    /// Returns a page of the pins that this peer keeps failing to get, for another member.
-    pub fn own_failures(&self, after: u64) -> wire::custody::Failures {
-        super::failed_replicas::own(&self.context, after)
     }
 
     /// Returns whether a member still keeps replicas of pins that are allocated to other peers.
@@ -597,16 +605,6 @@ impl Placement {
     /// Records an MFS root that no peer can complete, and the root without its unavailable entries.
     pub fn set_pruned_mfs_root(&self, roots: Option<(Cid, Cid)>) {
         *self.context.pruned_mfs_root.lock() = roots;
-    }
-
-    /// Returns the root of this peer's MFS, or `None` if it is empty or is not replicated at all.
-    pub async fn own_mfs_root(&self) -> cluster_api::Result<Option<Cid>> {
-        super::mfs_root::own(&self.context).await
-    }
-
-    /// Lists the keys of this peer's IPFS daemon.
-    pub fn own_ipns_keys(&self) -> BoxFuture<'_, Result<Vec<super::IpnsKey>, kubo::Error>> {
-        Box::pin(super::ipns_keys::own(&self.context))
     }
 
     /// Lists the pins that would have fewer replicas than their minimum if `peer` stopped.

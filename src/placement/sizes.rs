@@ -6,22 +6,20 @@
 
 use std::time::Duration;
 
-use cluster_types::{Cid, PeerId, Pin, PinType};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use net::rpc::{self, Call};
-use serde::de::DeserializeOwned;
+use cluster_types::{Cid, PeerId, Pin, PinType, parse_cid};
+use net::rpc::{Encoding, Method, Registry, Request};
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
+use wire::encoding::to_json;
 
 use super::context::Context;
+use super::queries::{Failure, daemon_failure};
 
 /// Timeout for one holder to report a size.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for a peer to read a whole replica.
 const READ_TIMEOUT: Duration = Duration::from_mins(5);
-
-/// Maximum length of a response. The longest is a page of failures, with a few hundred CIDs.
-const MAX_RESPONSE_BYTES: usize = 128 << 10;
 
 /// Why the size of a pin is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -41,40 +39,52 @@ pub(super) enum SizeError {
     DownloadTimeout(Duration),
 }
 
-/// The reason why a query of a holder's daemon failed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
-    /// The holder does not offer the query to this peer. Its daemon may still send the block.
-    #[error("the peer does not offer the query")]
-    Unsupported,
-    #[error("{0}")]
-    Unreachable(rpc::Error),
-    /// The holder is this peer, and its daemon failed.
-    #[error("{0}")]
-    OwnDaemon(kubo::Error),
-    /// The daemon of another peer responded with this message.
-    #[error("{0}")]
-    Daemon(String),
-    #[error("cannot read the response to {command}: {cause}")]
-    Unreadable {
-        command: String,
-        cause: serde_json::Error,
-    },
-    #[error("the response to {command} has no {key}")]
-    MissingKey { command: String, key: &'static str },
+/// Asks a peer for the size of a DAG whose root block its daemon has. This is the only form of
+/// `files/stat` that is allowed, because others could read the daemon's MFS.
+struct SizeOf(Cid);
+
+#[derive(Serialize, Deserialize)]
+struct Size {
+    #[serde(rename = "CumulativeSize")]
+    n_bytes: u64,
 }
 
-impl From<rpc::Error> for Failure {
-    fn from(cause: rpc::Error) -> Self {
-        match cause {
-            rpc::Error::Dial(_) | rpc::Error::Unknown | rpc::Error::Open(_) => {
-                Self::Unreachable(cause)
-            }
-            // Followers do not authorize the command, and 0.4.0 refuses new ones. A Go peer lacks
-            // the call, and may close the stream before its error has arrived.
-            _ => Self::Unsupported,
-        }
+impl Request for SizeOf {
+    type Reply = Size;
+    const METHOD: Method = Method::command("files/stat");
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write_reply: |size| [to_json(&size), vec![b'\n']].concat(),
+        ..Encoding::<Self>::command(
+            |request| format!("?arg=/ipfs/{}&offline=true", request.0).into_bytes(),
+            |options| Ok(Self::parse(options)),
+        )
+    };
+}
+
+impl SizeOf {
+    fn parse(options: &[u8]) -> Option<Self> {
+        let path = str::from_utf8(options).ok()?.strip_prefix("?arg=/ipfs/")?;
+        parse_cid(path.strip_suffix("&offline=true")?)
+            .ok()
+            .map(Self)
     }
+}
+
+/// A command of Kubo with its options, which the peer passes on to its daemon.
+struct KuboCommand(String);
+
+impl Request for KuboCommand {
+    type Reply = serde_json::Value;
+    const METHOD: Method = Method::command("");
+    const ENCODING: Encoding<Self> =
+        Encoding::<Self>::command(|request| request.0.clone().into_bytes(), |_| Ok(None));
+}
+
+pub(super) fn serve(calls: &Registry, context: &Context) {
+    calls.serve(&context.ipfs, |ipfs, SizeOf(cid)| async move {
+        let n_bytes = ipfs.stored_size_of(&cid).await.map_err(daemon_failure)?;
+        Ok(Size { n_bytes })
+    });
 }
 
 /// Returns the size of a pin's content in bytes. The root block is downloaded only if there is a
@@ -143,7 +153,7 @@ pub(super) async fn stored_bytes(context: &Context, peer: PeerId, pin: &Pin) -> 
     let stat: serde_json::Value = if peer == context.peer {
         context.ipfs.call(&command).await.ok()?
     } else {
-        let response = timeout(READ_TIMEOUT, query_json(context, peer, &command));
+        let response = timeout(READ_TIMEOUT, context.query(peer, KuboCommand(command)));
         response.await.ok()?.ok()?
     };
     stat.get("TotalSize").or(stat.get("Size"))?.as_u64()
@@ -165,46 +175,25 @@ async fn ask(context: &Context, holder: PeerId, pin: &Pin) -> Result<u64, Failur
         return Err(Failure::Unsupported);
     }
 
-    let command = wire::daemon::size_query(cid);
-    let stat: serde_json::Value = query_json(context, holder, &command).await?;
-    let key = "CumulativeSize";
-    let size = stat.get(key).and_then(serde_json::Value::as_u64);
-    size.ok_or(Failure::MissingKey { command, key })
+    Ok(context.query(holder, SizeOf(*cid)).await?.n_bytes)
 }
 
-/// Runs a command on the daemon of `holder`, and returns its short response.
-pub(super) async fn query_json<T: DeserializeOwned>(
-    context: &Context,
-    holder: PeerId,
-    command: &str,
-) -> Result<T, Failure> {
-    let body = query_bytes(&context.rpc, holder, command, MAX_RESPONSE_BYTES).await?;
-    serde_json::from_slice(&body).map_err(|cause| Failure::Unreadable {
-        command: command.to_owned(),
-        cause,
-    })
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Runs a command on another peer. Stops reading once the output exceeds `max_bytes`.
-pub(super) async fn query_bytes(
-    client: &rpc::Client,
-    holder: PeerId,
-    command: &str,
-    max_bytes: usize,
-) -> Result<Vec<u8>, Failure> {
-    let argument = wire::daemon::encode_bytes(command.as_bytes());
-    let mut replies = client.stream(holder, Call::Query, stream::iter([argument.into()]).boxed());
+    #[test]
+    fn size_query_admits_no_other_path_or_option() {
+        let cid = wire::crdt_pb::node_cid(b"a");
+        let options = (SizeOf::ENCODING.write)(&SizeOf(cid));
+        assert_eq!(SizeOf::parse(&options).map(|query| query.0), Some(cid));
 
-    let head = replies.try_next().await?.ok_or(Failure::Unsupported)?;
-    wire::daemon::decode_head(&head)
-        .map_err(rpc::Error::from)?
-        .map_err(Failure::Daemon)?;
-
-    let mut body = Vec::new();
-    while body.len() <= max_bytes
-        && let Some(reply) = replies.try_next().await?
-    {
-        body.extend(wire::daemon::decode_bytes(&reply).map_err(rpc::Error::from)?);
+        for options in [
+            "?arg=/&offline=true".to_owned(),
+            format!("?arg=/ipfs/{cid}"),
+            format!("?arg=/ipfs/{cid}&with-local=true&offline=true"),
+        ] {
+            assert!(SizeOf::parse(options.as_bytes()).is_none(), "{options}");
+        }
     }
-    Ok(body)
 }

@@ -9,7 +9,6 @@ use cluster_types::{Cid, PeerId, Pin};
 use custody::Intent;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _, future};
-use net::rpc::Call;
 use tokio::time::sleep;
 use wire::custody::Verification;
 use wire::orphan::Wanted;
@@ -18,6 +17,7 @@ use wire::replicas::MAX_ASKED;
 use super::context::Context;
 use super::coverage::{self, Goal, Pages};
 use super::inquiry::Inquiry;
+use super::queries::ListOrphans;
 
 /// The pauses between two questions to a peer that is still reading.
 pub(super) const POLL_BACKOFF: Policy =
@@ -47,12 +47,10 @@ fn orphans(context: &Context, peer: PeerId) -> BoxStream<'static, Cid> {
         let rows = context.tracker.orphans(Wanted::default());
         rows.map(Result::ok).boxed()
     } else {
-        let argument = wire::orphan::encode_wanted(&Wanted::default());
-        let arguments = stream::iter([argument.into()]).boxed();
-        let replies = context.rpc.stream(peer, Call::Orphans, arguments);
-        replies
-            .map(move |reply| wire::orphan::decode(&reply.ok()?, peer, "").ok())
-            .boxed()
+        let rows = context
+            .rpc
+            .send_stream(peer, ListOrphans(Wanted::default()));
+        rows.map(Result::ok).boxed()
     };
 
     listed

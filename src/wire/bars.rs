@@ -98,23 +98,23 @@ mod texts {
     use std::fmt::Display;
 
     use cluster_types::{Multiaddr, PeerId, parse_multiaddr, parse_peer_id};
-    use serde::de::Error as _;
+    use serde::de::Error;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
     /// A value with a parser that is safe for untrusted text.
     pub(super) trait Item: Display + Ord + Sized {
-        fn parse(text: &str) -> Result<Self, String>;
+        fn parse<E: Error>(text: &str) -> Result<Self, E>;
     }
 
     impl Item for PeerId {
-        fn parse(text: &str) -> Result<Self, String> {
-            parse_peer_id(text)
+        fn parse<E: Error>(text: &str) -> Result<Self, E> {
+            parse_peer_id(text).map_err(E::custom)
         }
     }
 
     impl Item for Multiaddr {
-        fn parse(text: &str) -> Result<Self, String> {
-            parse_multiaddr(text)
+        fn parse<E: Error>(text: &str) -> Result<Self, E> {
+            parse_multiaddr(text).map_err(E::custom)
         }
     }
 
@@ -129,7 +129,6 @@ mod texts {
         input: D,
     ) -> Result<BTreeSet<T>, D::Error> {
         let texts = Vec::<String>::deserialize(input)?;
-        let items = texts.iter().map(|text| T::parse(text));
-        items.collect::<Result<_, _>>().map_err(D::Error::custom)
+        texts.iter().map(|text| T::parse(text)).collect()
     }
 }

@@ -17,17 +17,21 @@ use super::pin_pb::parse_cid;
 /// tombstones and links.
 pub const MAX_VALUE_BYTES: usize = super::bitswap_pb::MAX_MESSAGE_BYTES - (32 << 10);
 
+/// A pin of this many bytes cannot be replicated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the pin takes {0} bytes, and peers can replicate at most {MAX_VALUE_BYTES}: pin it again \
+     with less metadata"
+)]
+pub struct ValueTooLarge(pub usize);
+
 /// Rejects a value whose DAG node would be too large for Go peers to fetch, which would stall their
 /// replication.
-pub fn check_value_size(n_bytes: usize) -> Result<(), String> {
-    if n_bytes <= MAX_VALUE_BYTES {
-        return Ok(());
+pub const fn check_value_size(n_bytes: usize) -> Result<(), ValueTooLarge> {
+    match n_bytes {
+        ..=MAX_VALUE_BYTES => Ok(()),
+        _ => Err(ValueTooLarge(n_bytes)),
     }
-
-    Err(format!(
-        "the pin takes {n_bytes} bytes, and peers can replicate at most {MAX_VALUE_BYTES}: pin \
-         it again with less metadata"
-    ))
 }
 
 /// Multicodec of dag-pb.

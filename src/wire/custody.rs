@@ -1,6 +1,5 @@
-//! The queries with which a Rust peer asks another what it possesses, and has it verify a replica.
-//!
-//! They are commands of `IPFSConnector.Query` with JSON responses.
+//! The options and the JSON output of the commands `custody/*`, with which a Rust peer asks another
+//! what it possesses, and has it verify a replica.
 
 use ::custody::Possession;
 use cluster_types::{Cid, parse_cid};
@@ -9,15 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::replicas::MAX_ASKED;
 use super::text::shorten;
 
-const POSSESSION_PREFIX: &str = "custody/possession?arg=";
-const VERIFY_PREFIX: &str = "custody/verify?arg=";
-const VERIFY_ALL_PREFIX: &str = "custody/verify-all?arg=";
-const SIZES_PREFIX: &str = "custody/sizes?arg=";
-const FINISHED_PREFIX: &str = "custody/finished?after=";
-const FAILURES_PREFIX: &str = "custody/failures?after=";
-const LOST_PREFIX: &str = "custody/lost?arg=";
-const EXPEDITE_PREFIX: &str = "custody/expedite?arg=";
+const FIRST_ARGUMENT: &str = "?arg=";
 const NEXT_ARGUMENT: &str = "&arg=";
+const AFTER: &str = "?after=";
 
 /// Maximum number of characters of a message that are sent.
 const MAX_MESSAGE_CHARS: usize = 512;
@@ -31,86 +24,48 @@ const POSSESSIONS: [(Possession, &str); 5] = [
     (Possession::Unknown, "unknown"),
 ];
 
-/// A question about a peer's copies.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Query {
-    /// What the peer possesses of up to [`MAX_ASKED`] CIDs.
-    Possession(Vec<Cid>),
-    /// Whether the peer can read all blocks of its replica.
-    Verify(Cid),
-    /// Like [`Query::Verify`] for up to [`MAX_ASKED`] CIDs. The response is a list.
-    VerifyAll(Vec<Cid>),
-    /// The sizes that up to [`MAX_ASKED`] root blocks state. The response is a list, with `null`
-    /// for a size that the peer does not know.
-    Sizes(Vec<Cid>),
-    /// Which attempts to pin have ended after this many? The peer waits briefly for one. The
-    /// response is [`Finished`].
-    Finished(u64),
-    /// Which pins has the peer given up on, after this many of its failures? The response is
-    /// [`Failures`].
-    Failures(u64),
-    /// Says that the sender, which is no longer allocated, has lost its copy. The response is
-    /// `null`.
-    Lost(Cid),
-    /// Says that a client waits for the peer's replica. The response is whether the pin was queued.
-    Expedite(Cid),
+/// What follows the name of a command.
+pub trait Options: Sized {
+    fn write(&self) -> String;
+
+    /// Returns `None` for any text that [`Options::write`] cannot make.
+    fn read(text: &str) -> Option<Self>;
 }
 
-impl Query {
-    /// Returns the command that asks this question.
-    pub fn to_command(&self) -> String {
-        match self {
-            Self::Possession(cids) => with_cids(POSSESSION_PREFIX, cids),
-            Self::VerifyAll(cids) => with_cids(VERIFY_ALL_PREFIX, cids),
-            Self::Sizes(cids) => with_cids(SIZES_PREFIX, cids),
-            Self::Finished(after) => format!("{FINISHED_PREFIX}{after}"),
-            Self::Verify(cid) => format!("{VERIFY_PREFIX}{cid}"),
-            Self::Failures(after) => format!("{FAILURES_PREFIX}{after}"),
-            Self::Expedite(cid) => format!("{EXPEDITE_PREFIX}{cid}"),
-            Self::Lost(cid) => format!("{LOST_PREFIX}{cid}"),
-        }
+impl Options for Cid {
+    fn write(&self) -> String {
+        format!("{FIRST_ARGUMENT}{self}")
     }
 
-    /// Reads a command. Returns `None` if it is not one that [`Query::to_command`] can make.
-    pub fn parse(command: &str) -> Option<Self> {
-        if let Some(cid) = command.strip_prefix(VERIFY_PREFIX) {
-            return parse_cid(cid).ok().map(Self::Verify);
-        }
-
-        if let Some(cid) = command.strip_prefix(LOST_PREFIX) {
-            return parse_cid(cid).ok().map(Self::Lost);
-        }
-
-        if let Some(cid) = command.strip_prefix(EXPEDITE_PREFIX) {
-            return parse_cid(cid).ok().map(Self::Expedite);
-        }
-
-        if let Some(after) = command.strip_prefix(FAILURES_PREFIX) {
-            return after.parse().ok().map(Self::Failures);
-        }
-        if let Some(after) = command.strip_prefix(FINISHED_PREFIX) {
-            return after.parse().ok().map(Self::Finished);
-        }
-        if let Some(cids) = command.strip_prefix(VERIFY_ALL_PREFIX) {
-            return parse_cids(cids).map(Self::VerifyAll);
-        }
-        if let Some(cids) = command.strip_prefix(SIZES_PREFIX) {
-            return parse_cids(cids).map(Self::Sizes);
-        }
-
-        parse_cids(command.strip_prefix(POSSESSION_PREFIX)?).map(Self::Possession)
+    fn read(text: &str) -> Option<Self> {
+        parse_cid(text.strip_prefix(FIRST_ARGUMENT)?).ok()
     }
 }
 
-fn with_cids(prefix: &str, cids: &[Cid]) -> String {
-    let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
-    format!("{prefix}{}", cids.join(NEXT_ARGUMENT))
+/// Up to [`MAX_ASKED`] CIDs.
+impl Options for Vec<Cid> {
+    fn write(&self) -> String {
+        let cids: Vec<String> = self.iter().map(Cid::to_string).collect();
+        format!("{FIRST_ARGUMENT}{}", cids.join(NEXT_ARGUMENT))
+    }
+
+    fn read(text: &str) -> Option<Self> {
+        let cids = text.strip_prefix(FIRST_ARGUMENT)?.split(NEXT_ARGUMENT);
+        let cids = cids.take(MAX_ASKED + 1).map(|cid| parse_cid(cid).ok());
+        let cids: Self = cids.collect::<Option<_>>()?;
+        (cids.len() <= MAX_ASKED).then_some(cids)
+    }
 }
 
-fn parse_cids(arguments: &str) -> Option<Vec<Cid>> {
-    let cids = arguments.split(NEXT_ARGUMENT).take(MAX_ASKED + 1);
-    let cids: Vec<Cid> = cids.map(|cid| parse_cid(cid).ok()).collect::<Option<_>>()?;
-    (cids.len() <= MAX_ASKED).then_some(cids)
+/// The number of events that the caller knows already.
+impl Options for u64 {
+    fn write(&self) -> String {
+        format!("{AFTER}{self}")
+    }
+
+    fn read(text: &str) -> Option<Self> {
+        text.strip_prefix(AFTER)?.parse().ok()
+    }
 }
 
 /// The pins for which a peer has lately ended an attempt. It is a hint to ask about them, and no
@@ -134,7 +89,7 @@ pub struct Failures {
     pub last: u64,
 }
 
-/// The response to [`Query::Possession`].
+/// The output of `custody/possession`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Possessions {
@@ -166,7 +121,7 @@ impl Possessions {
     }
 }
 
-/// The response to [`Query::Verify`].
+/// The output of `custody/verify`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", content = "message", rename_all = "snake_case")]
 pub enum Verification {
@@ -202,21 +157,18 @@ mod tests {
     use crate::crdt_pb::node_cid;
 
     #[test]
-    fn queries_survive_a_round_trip_and_admit_no_other_command() {
+    fn options_survive_a_round_trip_and_admit_no_others() {
         let cid = node_cid(b"a");
-        for query in [
-            Query::Lost(cid),
-            Query::Verify(cid),
-            Query::Failures(7),
-            Query::Possession(vec![cid; MAX_ASKED]),
-        ] {
-            assert_eq!(Query::parse(&query.to_command()), Some(query));
-        }
+        let cids = vec![cid; MAX_ASKED];
+        assert_eq!(Options::read(&Options::write(&cid)), Some(cid));
+        assert_eq!(Options::read(&7_u64.write()), Some(7_u64));
+        assert_eq!(Options::read(&cids.write()), Some(cids));
 
-        let too_many = Query::Possession(vec![cid; MAX_ASKED + 1]).to_command();
-        let with_option = format!("{VERIFY_PREFIX}{cid}&offline=false");
-        for command in [&too_many, &with_option, POSSESSION_PREFIX, "pin/ls"] {
-            assert_eq!(Query::parse(command), None, "{command}");
+        let too_many = vec![cid; MAX_ASKED + 1].write();
+        let with_option = format!("?arg={cid}&offline=false");
+        for text in [&too_many, &with_option, "?arg=", ""] {
+            assert_eq!(<Vec<Cid>>::read(text), None, "{text}");
+            assert_eq!(<Cid as Options>::read(text), None, "{text}");
         }
     }
 

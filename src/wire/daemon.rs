@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_types::api::{FetchLimits, FetchProgress};
-use cluster_types::{Cid, Party, Pin};
+use cluster_types::{Party, Pin};
 
 use super::msgpack::{Reader, Writer};
 use super::{Error, pin};
@@ -26,20 +26,6 @@ pub struct FetchRequest {
     pub party: Party,
     /// The limits on fetching the content.
     pub limits: FetchLimits,
-}
-
-/// Returns the command of `IPFSConnector.Query` that asks for the size of a DAG whose root block
-/// the daemon has.
-pub fn size_query(cid: &Cid) -> String {
-    format!("files/stat?arg=/ipfs/{cid}&offline=true")
-}
-
-/// Returns the CID in a command that [`size_query`] has made, and `None` for any other command.
-pub fn parse_size_query(command: &str) -> Option<Cid> {
-    let cid = command
-        .strip_prefix("files/stat?arg=/ipfs/")?
-        .strip_suffix("&offline=true")?;
-    cluster_types::parse_cid(cid).ok()
 }
 
 /// Encodes the argument of `IPFSConnector.Query`, or a reply after the first.
@@ -169,23 +155,6 @@ mod tests {
             assert_eq!(
                 (read.pin.cid, read.party, read.limits),
                 (cid, sent.party, limits)
-            );
-        }
-    }
-
-    #[test]
-    fn size_query_admits_no_other_path_or_option() {
-        let cid = parse_cid("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP").unwrap();
-        assert_eq!(parse_size_query(&size_query(&cid)), Some(cid));
-        for rest in [
-            "/&offline=true".to_owned(),
-            format!("/ipfs/{cid}"),
-            format!("/ipfs/{cid}&with-local=true&offline=true"),
-        ] {
-            assert_eq!(
-                parse_size_query(&format!("files/stat?arg={rest}")),
-                None,
-                "{rest}"
             );
         }
     }

@@ -97,7 +97,8 @@ pub fn decode_request(data: &[u8]) -> Result<EditRequest, Error> {
     })?;
 
     let cid = cid.ok_or_else(|| reader.invalid("an edit lacks its CID".into()))?;
-    let edit = PinEdit::from_query(&Query::parse(&query)).map_err(|cause| reader.invalid(cause))?;
+    let edit = PinEdit::from_query(&Query::parse(&query))
+        .map_err(|cause| reader.invalid(cause.to_string()))?;
     Ok(EditRequest { cid, edit, version })
 }
 

@@ -22,6 +22,7 @@ pub mod daemon;
 pub mod dht_pb;
 pub mod directives;
 pub mod edit;
+pub mod encoding;
 pub mod files;
 pub mod gc;
 pub mod health;
@@ -85,6 +86,10 @@ pub enum Error {
     /// A protobuf message is malformed.
     #[error("protobuf: {0}")]
     Protobuf(String),
+    /// JSON is malformed or has another shape. This is the message of `serde_json`, whose error
+    /// can be neither cloned nor compared.
+    #[error("{0}")]
+    Json(String),
 }
 
 #[cfg(test)]

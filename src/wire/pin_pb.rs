@@ -19,15 +19,20 @@ use super::pb::{
 /// below the 2 MiB block size that all IPFS implementations accept.
 pub const MAX_NEW_PIN_BYTES: usize = 1 << 20;
 
+/// A new pin of this many bytes is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the pin is too large: its name, metadata and origins take {0} bytes, and the limit is \
+     {MAX_NEW_PIN_BYTES} bytes (1 MiB)"
+)]
+pub struct PinTooLarge(pub usize);
+
 /// Rejects a new pin that is larger than [`MAX_NEW_PIN_BYTES`]. Stored and replicated pins are not
 /// checked.
-pub fn check_size(pin: &Pin) -> Result<(), String> {
+pub fn check_size(pin: &Pin) -> Result<(), PinTooLarge> {
     match encode(pin).len() {
         ..=MAX_NEW_PIN_BYTES => Ok(()),
-        n_bytes => Err(format!(
-            "the pin is too large: its name, metadata and origins take {n_bytes} bytes, and the \
-             limit is {MAX_NEW_PIN_BYTES} bytes (1 MiB)"
-        )),
+        n_bytes => Err(PinTooLarge(n_bytes)),
     }
 }
 

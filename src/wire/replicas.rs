@@ -1,5 +1,6 @@
 //! The messages of `PinTracker.Replicas` and `Cluster.Heads`. Only Rust peers have these calls.
 
+use cluster_types::api::failure::UNOBSERVED;
 use cluster_types::{Cid, PeerId, Pin, PinInfoShort, Replica, TrackerStatus};
 
 use super::Error;
@@ -33,12 +34,10 @@ const REASONS: [Reason; 6] = [
     Reason::TimedOut,
 ];
 
-// The messages that give a reason in stored rows and in statuses. These must never change.
-const LOST_BELOW: &str = "the lower cluster has no available replica";
-const BEING_FETCHED: &str = "the node is fetching them again";
-const UNOBSERVED: &str = "the lower Go cluster lists the pin, but the daemon behind its proxy \
-    has not pinned all of the content; if you have checked that another daemon there has, set \
-    pin_tracker.verify.trust_go_cluster on this peer";
+/// The words of [`Reason::LostBelow`] in stored rows and in statuses. They must never change.
+pub const LOST_BELOW: &str = "the lower cluster has no available replica";
+/// The words of [`Reason::BeingFetched`] in stored rows and in statuses. They must never change.
+pub const BEING_FETCHED: &str = "the node is fetching them again";
 
 /// Why a replica is not confirmed, as far as decisions depend on it. A message gives the details.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,48 +1,59 @@
 //! Checks that a pin means the same after it has been stored as protobuf and listed as JSON.
 
-use cluster_types::{Document as _, Multiaddr, Pin, multiaddr_text};
+use cluster_types::go::time::Time;
+use cluster_types::{Cid, Document as _, Multiaddr, Pin, multiaddr_text};
 
 use super::pin_pb;
 
-/// Fails if some option of `pin` would be read back with another value. The error names it.
-pub fn check(pin: &Pin) -> Result<(), String> {
-    let stored = pin_pb::decode_as(pin.cid, &pin_pb::encode(pin))
-        .map_err(|cause| format!("the pin could not be read after it was stored: {cause}"))?;
+/// The option of a pin that would be read back with another value.
+#[derive(Debug, thiserror::Error)]
+pub enum Unstorable {
+    #[error("the pin could not be read after it was stored: {0}")]
+    Stored(#[from] super::Error),
+    #[error("the pin could not be read in a list: {0}")]
+    Listed(#[from] serde_json::Error),
+    #[error(
+        "the replication factors {0} and {1} cannot be stored; the limit is {limit}",
+        limit = i32::MAX
+    )]
+    Factors(i64, i64),
+    #[error(
+        "the expiry {0} cannot be stored; the latest is 9999-12-31T23:59:59Z, and a pin without \
+         an expiry stays for ever"
+    )]
+    Expiry(Time),
+    #[error("the origin {} cannot be stored", multiaddr_text(.0))]
+    Origin(Multiaddr),
+    #[error("the options of {0} cannot be stored unchanged")]
+    Options(Cid),
+}
+
+/// Fails if some option of `pin` would be read back with another value.
+pub fn check(pin: &Pin) -> Result<(), Unstorable> {
+    let stored = pin_pb::decode_as(pin.cid, &pin_pb::encode(pin))?;
 
     let mut json = Vec::new();
     stored.write_json(&mut json);
-    let listed: Pin = serde_json::from_slice(&json)
-        .map_err(|cause| format!("the pin could not be read in a list: {cause}"))?;
-
-    compare(pin, &listed)
+    compare(pin, &serde_json::from_slice(&json)?)
 }
 
-fn compare(pin: &Pin, read: &Pin) -> Result<(), String> {
+fn compare(pin: &Pin, read: &Pin) -> Result<(), Unstorable> {
     let given = &pin.options;
     let found = &read.options;
 
     let (min, max) = given.factors();
     if given.factors() != found.factors() {
-        return Err(format!(
-            "the replication factors {min} and {max} cannot be stored; the limit is {}",
-            i32::MAX
-        ));
+        return Err(Unstorable::Factors(min, max));
     }
+    // Protobuf keeps whole seconds, and the loss of a fraction is no reason to refuse.
     if given.expire_at.unix() != found.expire_at.unix() {
-        return Err(format!(
-            "the expiry {} cannot be stored; the latest is 9999-12-31T23:59:59Z, and a pin \
-             without an expiry stays for ever",
-            given.expire_at
-        ));
+        return Err(Unstorable::Expiry(given.expire_at));
     }
 
     let kept: &[Multiaddr] = found.origins.as_deref().unwrap_or_default();
     let mut origins = given.origins.iter().flatten().enumerate();
     if let Some((_, origin)) = origins.find(|(n, origin)| kept.get(*n) != Some(origin)) {
-        return Err(format!(
-            "the origin {} cannot be stored",
-            multiaddr_text(origin)
-        ));
+        return Err(Unstorable::Origin(origin.clone()));
     }
 
     let is_same = given.name == found.name
@@ -57,10 +68,7 @@ fn compare(pin: &Pin, read: &Pin) -> Result<(), String> {
     if is_same {
         Ok(())
     } else {
-        Err(format!(
-            "the options of {} cannot be stored unchanged",
-            pin.cid
-        ))
+        Err(Unstorable::Options(pin.cid))
     }
 }
 

@@ -29,13 +29,13 @@ pub struct Record {
     /// part of the secret.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<String>,
-    /// What the token of a link may read, as a CID and a percent-encoded path. It is no part of the
-    /// secret, because the CID of a directory would reveal all of it. A peer that has the record
-    /// without this key refuses the link. A link to the current version of a name has that name in
-    /// place of the CID.
+    /// What the token of a share may read, as a CID and a percent-encoded path. It is no part of
+    /// the secret, because the CID of a directory would reveal all of it. A peer that has the
+    /// record without this key refuses the share. A share of the current version of a name has that
+    /// name in place of the CID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub share: String,
-    /// What keeps a link alive. The records that earlier releases have stored lack it.
+    /// What keeps a share alive. The records that earlier releases have stored lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<ShareState>,
     /// The quota of the token's name.
@@ -52,24 +52,24 @@ pub struct Quota {
     pub bytes: Option<u64>,
 }
 
-/// What keeps a link alive, and whether it has ended. Of two states, the greater one wins.
+/// What keeps a share alive, and whether it has ended. Of two states, the greater one wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShareState {
-    /// Counts the changes. It is 0 if another peer than the link's creator has derived the state.
+    /// Counts the changes. It is 0 if another peer than the share's creator has derived the state.
     pub revision: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ending: Option<ShareEnding>,
     pub source: ShareSource,
 }
 
-/// What a link was shared from.
+/// What a share was made from.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ShareSource {
     /// A pin, which the party `owner` or the users must keep.
     Pin { owner: Party },
-    /// A version of a name. A claim of the link keeps the shared file or directory, whose CID is
-    /// `content`. Only rollbacks with a higher stamp than `stamp` concern the link.
+    /// A version of a name. A claim of the share keeps the shared file or directory, whose CID is
+    /// `content`. Only rollbacks with a higher stamp than `stamp` concern the share.
     Version {
         name: String,
         content: String,
@@ -80,12 +80,12 @@ pub enum ShareSource {
     Latest { name: String, since: NameMark },
 }
 
-/// The number and the ID of a name's newest version when a link was made, or zeros. They tell the
+/// The number and the ID of a name's newest version when a share was made, or zeros. They tell the
 /// name from a later one that is spelled alike.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NameMark(pub u64, pub u64);
 
-/// The removal that has ended a link, so that undoing it can bring the link back.
+/// The removal that has ended a share, so that undoing it can bring the share back.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ShareEnding {
@@ -93,7 +93,7 @@ pub enum ShareEnding {
     Pin,
     /// The versions with these IDs and those between them were removed.
     Versions { first: u64, last: u64 },
-    /// The change with this `stamp` has left the version `from` for one without the link's path.
+    /// The change with this `stamp` has left the version `from` for one without the share's path.
     Path { from: String, stamp: u64 },
     /// The removal can no longer be undone.
     Final,

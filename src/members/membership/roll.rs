@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::PeerId;
 use cluster_types::go::time::Time;
 use wire::members::MemberRecord;
@@ -14,7 +14,7 @@ use wire::members::MemberRecord;
 use super::Membership;
 use crate::member_state::Silence;
 use crate::registry::CONTACT_PRECISION_NANOS;
-use crate::{MemberState, Roster, SavedMember, internal_error};
+use crate::{MemberState, Roster, SavedMember};
 
 /// A peer that was away tries to reach the members for this many ping intervals, before it takes
 /// them for long gone.
@@ -241,7 +241,7 @@ impl Membership {
     /// Returns the members that a request to all asks, and those that it leaves out. A connected
     /// member is asked even without a valid ping, for example because its clock is behind.
     pub async fn roster(&self) -> Result<Roster> {
-        let mut roster = Roster::of(self.consensus.peers().await.map_err(internal_error)?);
+        let mut roster = Roster::of(self.consensus.peers().await.map_err(Error::internal)?);
         // Raft lists its offline members too.
         if self.consensus.can_remove() {
             roster.present.retain(|peer| !self.is_long_gone(peer));

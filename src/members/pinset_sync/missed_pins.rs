@@ -16,7 +16,6 @@ use tracing::debug;
 
 use super::guard::OVERRIDE;
 use super::{LISTING_TIMEOUT, PinsetSync, is_unpin, name_peers};
-use crate::internal_error;
 use crate::reliance::{Freshness, PinsetUse};
 
 /// Maximum number of missed pins that are kept in memory.
@@ -83,11 +82,11 @@ impl PinsetSync {
 
         while missed.len() < MAX_MISSED_PINS {
             let reply = timeout(LISTING_TIMEOUT, replies.try_next()).await;
-            let Some(reply) = reply.map_err(internal_error)?.map_err(internal_error)? else {
+            let Some(reply) = reply.map_err(Error::internal)?.map_err(Error::internal)? else {
                 break;
             };
 
-            let row = wire::status::decode(&reply, peer).map_err(internal_error)?;
+            let row = wire::status::decode(&reply, peer).map_err(Error::internal)?;
             if !Replica::of(&row.short).counts() && !is_unpin(&row) && self.has_missed(&row)? {
                 missed.insert(row.cid);
             }
@@ -97,7 +96,7 @@ impl PinsetSync {
 
     fn has_missed(&self, row: &PinInfo) -> Result<bool> {
         let local = self.consensus.pinset().get(&row.cid);
-        let Some(local) = local.map_err(internal_error)? else {
+        let Some(local) = local.map_err(Error::internal)? else {
             return Ok(true);
         };
 

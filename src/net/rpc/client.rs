@@ -9,14 +9,15 @@ use cluster_types::PeerId;
 use cluster_types::api::phrases::OTHER_CLUSTER_NAME;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 use wire::call::{Response, ServiceId};
+use wire::daemon::{decode_bytes, decode_head};
 
 use super::codec::{self, Incoming};
-use super::methods::{Call, Method};
-use super::{Error, MAX_HEAD_BYTES, TYPE_AUTHORIZATION, traced};
+use super::methods::{Call, Form, Method};
+use super::{CommandError, Error, MAX_HEAD_BYTES, Request, TYPE_AUTHORIZATION, traced};
 use crate::{Network, SharedNetwork};
 
 /// The replies of a streaming call. The stream ends after an error. Dropping it cancels the call.
@@ -48,14 +49,14 @@ impl Client {
         self.network.connected_peers().contains(peer)
     }
 
-    fn method_for(&self, peer: &PeerId, call: Call) -> Method {
+    fn method_for(&self, peer: &PeerId, method: &Method) -> Method {
         let is_trusted = self.network.has_trusted_quota(peer);
         let max_bytes = if is_trusted {
             usize::MAX
         } else {
             MAX_UNTRUSTED_REPLY_BYTES
         };
-        call.method().limited_to(max_bytes)
+        method.limited_to(max_bytes)
     }
 
     fn refuse_foreign(&self, peer: &PeerId) -> Result<(), Error> {
@@ -65,8 +66,20 @@ impl Client {
         Ok(())
     }
 
-    /// Makes a unary call, with `limit` as an optional timeout. Dropping the future cancels the
-    /// call.
+    /// Makes a typed call that has one reply, with `limit` as an optional timeout. Dropping the
+    /// future cancels the call.
+    pub async fn send<R: Request>(
+        &self,
+        peer: PeerId,
+        request: &R,
+        limit: Option<Duration>,
+    ) -> Result<R::Reply, Error> {
+        const { assert!(!R::METHOD.has_many_replies()) };
+        let reply = self.exchange(peer, R::METHOD, request.to_argument(), limit);
+        request.read_reply(&reply.await?, peer)
+    }
+
+    /// Like [`Client::send`], for a method of Go.
     pub async fn call(
         &self,
         peer: PeerId,
@@ -74,11 +87,54 @@ impl Client {
         argument: Vec<u8>,
         limit: Option<Duration>,
     ) -> Result<Bytes, Error> {
-        let mut span = traced::span(Kind::Client, call.method(), &peer);
+        self.exchange(peer, *call.method(), argument, limit).await
+    }
+
+    /// Sends an encoded argument, and returns the one reply or the output of a command.
+    pub fn exchange(
+        &self,
+        peer: PeerId,
+        method: Method,
+        argument: Vec<u8>,
+        limit: Option<Duration>,
+    ) -> BoxFuture<'_, Result<Bytes, Error>> {
+        match method.form {
+            Form::Ordinary | Form::Variant => self.run_unary(peer, method, argument, limit).boxed(),
+            Form::Command(_) => within(limit, self.run_command(peer, method, argument)).boxed(),
+        }
+    }
+
+    async fn run_command(
+        &self,
+        peer: PeerId,
+        method: Method,
+        argument: Vec<u8>,
+    ) -> Result<Bytes, Error> {
+        let mut replies = self.open_stream(peer, method, stream::iter([argument.into()]).boxed());
+        let head = replies.try_next().await?;
+        decode_head(&head.ok_or(CommandError::NoResponse(peer))?)?.map_err(CommandError::Failed)?;
+
+        let mut output = Vec::new();
+        while output.len() <= method.max_output_bytes
+            && let Some(reply) = replies.try_next().await?
+        {
+            output.extend(decode_bytes(&reply)?);
+        }
+        Ok(output.into())
+    }
+
+    async fn run_unary(
+        &self,
+        peer: PeerId,
+        method: Method,
+        argument: Vec<u8>,
+        limit: Option<Duration>,
+    ) -> Result<Bytes, Error> {
+        let mut span = traced::span(Kind::Client, &method, &peer);
         let called = async {
             let stream = open(&self.network, peer).await?;
-            let method = self.method_for(&peer, call);
-            if !call.is_extension() {
+            let method = self.method_for(&peer, &method);
+            if method.call.is_some() {
                 return unary(stream, &method, None, &argument).await;
             }
 
@@ -89,36 +145,53 @@ impl Client {
             self.refuse_foreign(&peer).and(reply)
         };
 
-        let reply = match limit {
-            None => called.await,
-            Some(limit) => tokio::time::timeout(limit, called)
-                .await
-                .unwrap_or(Err(Error::Deadline(limit))),
-        };
-
+        let reply = within(limit, called).await;
         if let Err(cause) = &reply {
             span.fail(|| cause.to_string());
         }
         reply
     }
 
-    /// Makes a bidirectional streaming call. Arguments are sent only while the reply stream is
-    /// being polled.
+    /// Makes a typed call that has any number of replies.
+    pub fn send_stream<R: Request>(
+        &self,
+        peer: PeerId,
+        request: R,
+    ) -> BoxStream<'static, Result<R::Reply, Error>> {
+        const { assert!(R::METHOD.has_many_replies()) };
+        let arguments = stream::iter([request.to_argument().into()]).boxed();
+        let replies = self.open_stream(peer, R::METHOD, arguments);
+        Box::pin(replies.map(move |reply| request.read_reply(&reply?, peer)))
+    }
+
+    /// Like [`Client::open_stream`], for a method of Go.
     pub fn stream(
         &self,
         peer: PeerId,
         call: Call,
         arguments: BoxStream<'static, Bytes>,
     ) -> Replies {
+        self.open_stream(peer, *call.method(), arguments)
+    }
+
+    /// Makes a bidirectional streaming call. Arguments are sent only while the reply stream is
+    /// being polled.
+    pub fn open_stream(
+        &self,
+        peer: PeerId,
+        method: Method,
+        arguments: BoxStream<'static, Bytes>,
+    ) -> Replies {
         let network = self.network.clone();
-        let method = self.method_for(&peer, call);
-        let mut span = traced::span(Kind::Client, call.method(), &peer);
+        let method = self.method_for(&peer, &method);
+        let mut span = traced::span(Kind::Client, &method, &peer);
         let is_traced = base::observe::trace::is_on();
 
         // Only a stream that is open in both directions can be reset, which cancels the call. Go
         // peers need the end of the arguments, and do not speak the token protocol.
-        let stays_open = matches!(call, Call::Query | Call::FetchAndPin)
-            || (call == Call::StatusAll && network.speaks(&peer, wire::tokens::PROTOCOL));
+        let stays_open = method.stays_open
+            || (method.call == Some(Call::StatusAll)
+                && network.speaks(&peer, wire::tokens::PROTOCOL));
         let opened = async move {
             match open(&network, peer).await {
                 Ok(stream) => streaming(stream, &method, arguments, stays_open),
@@ -136,6 +209,18 @@ impl Client {
             }
         });
         traced.boxed()
+    }
+}
+
+async fn within(
+    limit: Option<Duration>,
+    called: impl Future<Output = Result<Bytes, Error>>,
+) -> Result<Bytes, Error> {
+    match limit {
+        None => called.await,
+        Some(limit) => tokio::time::timeout(limit, called)
+            .await
+            .unwrap_or(Err(Error::Deadline(limit))),
     }
 }
 

@@ -1,11 +1,11 @@
-//! The table of RPC methods and their access policies, shared by the server and the client.
+//! What an RPC method is, and the table of Go's methods. Ours are declared where they are served,
+//! each by a [`Request`](super::Request).
 //!
-//! Go: `rpc_api.go`, `rpc_policy.go`. `docs/protocols/README.md` describes the methods that only
-//! Rust peers have.
+//! Go: `rpc_api.go`, `rpc_policy.go`.
 
 /// The access policy of an RPC method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Policy {
+pub(super) enum Policy {
     /// Any connected peer may call the method.
     Open,
     /// Only trusted peers may call the method.
@@ -14,7 +14,7 @@ pub enum Policy {
 
 /// Whether an RPC method is unary or streaming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(super) enum Kind {
     /// The method takes one argument and returns one reply.
     Unary {
         /// The msgpack encoding of the reply's zero value, which is sent if the method fails.
@@ -24,7 +24,47 @@ pub enum Kind {
     Streaming,
 }
 
-/// Identifies an RPC method that peers can call on each other.
+/// Which of the arguments of a method belong to a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    /// Those that no other request takes.
+    Ordinary,
+    /// Those that its encoding recognises. A method has at most one variant.
+    Variant,
+    /// The commands of `IPFSConnector.Query` with this name.
+    Command(&'static str),
+}
+
+/// Which methods a peer refuses even to trusted peers. Each level includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Closed {
+    /// None.
+    Nothing,
+    /// Those that use the IPFS daemon. A follower's daemon also holds its owner's own content.
+    InFollowerMode,
+    /// Also those that collect the daemon's garbage, or write the pinset.
+    InFollowProgram,
+}
+
+impl Closed {
+    /// Returns whether `method` is refused.
+    pub fn includes(self, method: &Method) -> bool {
+        method.closed_from.is_some_and(|level| self >= level)
+    }
+}
+
+/// Returns what this peer refuses. `follows` is true for `ipfs-cluster-follow`.
+pub const fn closed_calls(follows: bool, follower_mode: bool) -> Closed {
+    if follows {
+        Closed::InFollowProgram
+    } else if follower_mode {
+        Closed::InFollowerMode
+    } else {
+        Closed::Nothing
+    }
+}
+
+/// Identifies one of the methods that Go peers have too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the variants are named after the RPC methods")]
 pub enum Call {
@@ -47,47 +87,32 @@ pub enum Call {
     LogUnpin,
     AddPeer,
     RmPeer,
-    Why,
-    Activity,
-    Orphans,
-    Drain,
-    Directives,
-    Moves,
-    Edit,
-    Holds,
-    Query,
-    FetchAndPin,
-    PinForUpper,
-    Health,
-    Replicas,
-    Heads,
-    Forget,
-    Files,
-    Archive,
-}
-
-impl Call {
-    /// Whether only Rust peers have the method. Those follow the methods of Go in this enum.
-    pub(super) const fn is_extension(self) -> bool {
-        self as usize >= Self::Why as usize
-    }
 }
 
 /// The description of one RPC method.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Method {
-    /// The enum value that identifies the method within this process.
-    pub call: Call,
+    /// Identifies a method of Go. It is `None` for an *extension*, which only Rust peers have.
+    pub(super) call: Option<Call>,
     /// The service name on the wire.
     pub service: &'static str,
     /// The method name on the wire.
     pub name: &'static str,
-    /// The peers that may call the method.
-    pub policy: Policy,
-    /// Whether the method is unary or streaming.
-    pub kind: Kind,
+    pub(super) policy: Policy,
+    pub(super) kind: Kind,
     /// Maximum size of one argument or reply, in bytes.
-    pub max_bytes: usize,
+    pub(super) max_bytes: usize,
+    closed_from: Option<Closed>,
+    /// Whether a call lasts as long as a client of the caller wants. Such a method has its own
+    /// quota of concurrent calls.
+    pub(super) is_transfer: bool,
+    /// Whether the caller of a streaming method leaves its side open until the last reply.
+    pub(super) stays_open: bool,
+    pub(super) form: Form,
+    /// Whether a private cluster refuses the request to a member whose daemon is public.
+    pub(super) is_private: bool,
+    /// The caller stops reading the output of a command once it exceeds this size.
+    pub(super) max_output_bytes: usize,
 }
 
 /// Default size limit of an RPC message.
@@ -103,6 +128,9 @@ const MAX_PIN_BYTES: usize = 128 << 20;
 
 /// Size limit of a garbage collection report, which lists every removed block in about 50 bytes.
 const MAX_GC_BYTES: usize = 256 << 20;
+
+/// Default limit of the output of a command. The longest is a page of a few hundred CIDs.
+const MAX_OUTPUT_BYTES: usize = 128 << 10;
 
 /// A unary method that sends an empty map as its reply if it fails.
 const EMPTY: Kind = Kind::Unary { zero: b"\x80" };
@@ -122,110 +150,32 @@ const STAT: Kind = Kind::Unary {
 };
 
 use Kind::Streaming;
-use Policy::{Open, Trusted};
 
-static METHODS: [Method; 36] = [
-    row(Call::Id, "Cluster", "ID", Open, EMPTY),
-    row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
-    row(Call::Version, "Cluster", "Version", Open, EMPTY),
-    row(Call::PeerAdd, "Cluster", "PeerAdd", Open, EMPTY),
-    row(Call::PeerRemove, "Cluster", "PeerRemove", Trusted, EMPTY),
-    row(Call::Peers, "Cluster", "Peers", Trusted, Streaming),
-    with_pins(row(
-        Call::RecoverAllLocal,
-        "Cluster",
-        "RecoverAllLocal",
-        Trusted,
-        Streaming,
-    )),
-    with_pins(row(
-        Call::RecoverLocal,
-        "Cluster",
-        "RecoverLocal",
-        Trusted,
-        ROW,
-    )),
-    Method {
-        max_bytes: MAX_GC_BYTES,
-        ..row(Call::RepoGcLocal, "Cluster", "RepoGCLocal", Trusted, GC)
-    },
-    with_pins(row(Call::Status, "PinTracker", "Status", Trusted, ROW)),
-    with_pins(row(
-        Call::StatusAll,
-        "PinTracker",
-        "StatusAll",
-        Trusted,
-        Streaming,
-    )),
-    with_pins(row(Call::Recover, "PinTracker", "Recover", Trusted, ROW)),
-    Method {
-        max_bytes: MAX_PUT_BYTES,
-        ..row(
-            Call::BlockStream,
-            "IPFSConnector",
-            "BlockStream",
-            Trusted,
-            Streaming,
-        )
-    },
-    row(Call::RepoStat, "IPFSConnector", "RepoStat", Trusted, STAT),
-    row(
-        Call::SwarmPeers,
-        "IPFSConnector",
-        "SwarmPeers",
-        Trusted,
-        NIL,
-    ),
-    row(Call::LogPin, "Consensus", "LogPin", Trusted, EMPTY),
-    row(Call::LogUnpin, "Consensus", "LogUnpin", Trusted, EMPTY),
-    row(Call::AddPeer, "Consensus", "AddPeer", Trusted, EMPTY),
-    row(Call::RmPeer, "Consensus", "RmPeer", Trusted, EMPTY),
-    // Only Rust peers have the remaining methods. Go peers respond that they cannot find the
-    // method.
-    with_pins(row(Call::Why, "PinTracker", "Why", Trusted, EMPTY)),
-    with_pins(row(
-        Call::Activity,
-        "PinTracker",
-        "Activity",
-        Trusted,
-        EMPTY,
-    )),
-    with_pins(row(
-        Call::Orphans,
-        "PinTracker",
-        "Orphans",
-        Trusted,
-        Streaming,
-    )),
-    row(Call::Drain, "Cluster", "Drain", Trusted, EMPTY),
-    row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
-    with_pins(row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY)),
-    with_pins(row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY)),
-    // Any peer may call this method, because an untrusted peer must confirm that others hold a pin
-    // before it drops its own replica. The reply reveals only whether the CID is pinned.
-    row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
-    row(Call::Query, "IPFSConnector", "Query", Trusted, Streaming),
-    row(
-        Call::FetchAndPin,
-        "Cluster",
-        "FetchAndPin",
-        Trusted,
-        Streaming,
-    ),
-    with_pins(row(
-        Call::PinForUpper,
-        "Cluster",
-        "PinForUpper",
-        Trusted,
-        EMPTY,
-    )),
-    row(Call::Health, "Cluster", "Health", Trusted, EMPTY),
-    row(Call::Replicas, "PinTracker", "Replicas", Trusted, NIL),
-    // A follower needs the heads too, and gossip shows them to every peer anyway.
-    row(Call::Heads, "Cluster", "Heads", Open, EMPTY),
-    row(Call::Forget, "Cluster", "Forget", Trusted, EMPTY),
-    row(Call::Files, "Cluster", "Files", Trusted, NIL),
-    row(Call::Archive, "Cluster", "Archive", Trusted, NIL),
+#[rustfmt::skip]
+static METHODS: [Method; 19] = [
+    row(Call::Id, "Cluster", "ID", EMPTY).open(),
+    row(Call::IdStream, "Cluster", "IDStream", Streaming).open(),
+    row(Call::Version, "Cluster", "Version", EMPTY).open(),
+    row(Call::PeerAdd, "Cluster", "PeerAdd", EMPTY).open(),
+    row(Call::PeerRemove, "Cluster", "PeerRemove", EMPTY),
+    row(Call::Peers, "Cluster", "Peers", Streaming),
+    row(Call::RecoverAllLocal, "Cluster", "RecoverAllLocal", Streaming).transfer().with_pins(),
+    row(Call::RecoverLocal, "Cluster", "RecoverLocal", ROW).with_pins(),
+    row(Call::RepoGcLocal, "Cluster", "RepoGCLocal", GC)
+        .with_limit(MAX_GC_BYTES)
+        .closed(Closed::InFollowProgram),
+    row(Call::Status, "PinTracker", "Status", ROW).with_pins(),
+    row(Call::StatusAll, "PinTracker", "StatusAll", Streaming).transfer().with_pins(),
+    row(Call::Recover, "PinTracker", "Recover", ROW).with_pins(),
+    row(Call::BlockStream, "IPFSConnector", "BlockStream", Streaming)
+        .transfer()
+        .with_limit(MAX_PUT_BYTES),
+    row(Call::RepoStat, "IPFSConnector", "RepoStat", STAT),
+    row(Call::SwarmPeers, "IPFSConnector", "SwarmPeers", NIL),
+    row(Call::LogPin, "Consensus", "LogPin", EMPTY).closed(Closed::InFollowProgram),
+    row(Call::LogUnpin, "Consensus", "LogUnpin", EMPTY).closed(Closed::InFollowProgram),
+    row(Call::AddPeer, "Consensus", "AddPeer", EMPTY),
+    row(Call::RmPeer, "Consensus", "RmPeer", EMPTY),
 ];
 
 /// Methods that a Go peer calls only on itself. Remote calls to them get an authorization error.
@@ -277,66 +227,30 @@ const CLOSED: [(&str, &[&str]); 5] = [
     ("PeerMonitor", &["LatestMetrics", "MetricNames"]),
 ];
 
-const fn row(
-    call: Call,
-    service: &'static str,
-    name: &'static str,
-    policy: Policy,
-    kind: Kind,
-) -> Method {
+const fn row(call: Call, service: &'static str, name: &'static str, kind: Kind) -> Method {
     Method {
-        call,
-        service,
-        name,
-        policy,
+        call: Some(call),
         kind,
-        max_bytes: MAX_BYTES,
-    }
-}
-
-const fn with_pins(method: Method) -> Method {
-    Method {
-        max_bytes: MAX_PIN_BYTES,
-        ..method
-    }
-}
-
-/// Returns the methods that this peer refuses even to trusted peers. A follower's IPFS daemon also
-/// holds its owner's own content, which the cluster must neither list nor garbage-collect.
-/// `follows` is true for `ipfs-cluster-follow`.
-pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
-    if follows {
-        &[
-            Call::Orphans,
-            Call::Query,
-            Call::FetchAndPin,
-            Call::RepoGcLocal,
-            Call::LogPin,
-            Call::LogUnpin,
-        ]
-    } else if follower_mode {
-        &[Call::Orphans, Call::Query, Call::FetchAndPin]
-    } else {
-        &[]
+        ..Method::new(service, name)
     }
 }
 
 /// The result of looking up a method by name.
 #[derive(Debug)]
 pub(super) enum Lookup {
-    Method(&'static Method),
+    Method(Method),
     Closed,
     NoMethod,
     NoService,
 }
 
-/// Looks up a method by its service and method names on the wire.
+/// Looks up a method of Go by its service and method names on the wire.
 pub(super) fn find(service: &str, name: &str) -> Lookup {
     if let Some(method) = METHODS
         .iter()
         .find(|row| row.service == service && row.name == name)
     {
-        return Lookup::Method(method);
+        return Lookup::Method(*method);
     }
 
     match CLOSED.iter().find(|(known, _)| *known == service) {
@@ -347,6 +261,122 @@ pub(super) fn find(service: &str, name: &str) -> Lookup {
 }
 
 impl Method {
+    /// Runs a read-only command of the IPFS daemon. It also carries every [`Method::command`].
+    pub const QUERY: Self = Self {
+        is_private: true,
+        ..Self::new("IPFSConnector", "Query")
+            .transfer()
+            .cancellable()
+            .closed(Closed::InFollowerMode)
+    };
+
+    /// Declares a unary method for trusted peers, whose messages have at most 4 MiB.
+    pub const fn new(service: &'static str, name: &'static str) -> Self {
+        Self {
+            call: None,
+            service,
+            name,
+            policy: Policy::Trusted,
+            kind: EMPTY,
+            max_bytes: MAX_BYTES,
+            closed_from: None,
+            is_transfer: false,
+            stays_open: false,
+            form: Form::Ordinary,
+            is_private: false,
+            max_output_bytes: MAX_OUTPUT_BYTES,
+        }
+    }
+
+    /// Declares a request that travels as a command of [`Method::QUERY`], because peers of 0.4.0
+    /// expect it there. A new call gets a method of its own.
+    pub const fn command(name: &'static str) -> Self {
+        Self {
+            form: Form::Command(name),
+            ..Self::QUERY
+        }
+    }
+
+    /// Declares a second request of this unary method, which its encoding tells from the first. As
+    /// with [`Method::command`], this is only for calls that 0.4.0 makes so.
+    pub const fn variant(mut self) -> Self {
+        assert!(matches!(self.kind, Kind::Unary { .. }));
+        self.form = Form::Variant;
+        self
+    }
+
+    /// Lets untrusted peers call the method.
+    pub const fn open(mut self) -> Self {
+        self.policy = Policy::Open;
+        self
+    }
+
+    /// Refuses the method to all peers from `level` on.
+    pub const fn closed(mut self, level: Closed) -> Self {
+        self.closed_from = Some(level);
+        self
+    }
+
+    /// Lets the public members of a private cluster send this command.
+    pub const fn also_for_public_members(mut self) -> Self {
+        self.is_private = false;
+        self
+    }
+
+    /// Raises the size limit for messages that carry a pin's name or metadata.
+    pub const fn with_pins(self) -> Self {
+        self.with_limit(MAX_PIN_BYTES)
+    }
+
+    /// Sets the size limit of one argument or reply.
+    pub const fn with_limit(mut self, max_bytes: usize) -> Self {
+        self.max_bytes = max_bytes;
+        self
+    }
+
+    /// Sets the size limit of a command's output.
+    pub const fn with_output_limit(mut self, max_bytes: usize) -> Self {
+        self.max_output_bytes = max_bytes;
+        self
+    }
+
+    /// Says that the reply is a bare list, so that a failure comes with `nil`.
+    pub const fn returning_list(mut self) -> Self {
+        self.kind = NIL;
+        self
+    }
+
+    /// Makes the method stream its replies, within its own quota of concurrent calls.
+    pub const fn transfer(mut self) -> Self {
+        self.kind = Streaming;
+        self.is_transfer = true;
+        self
+    }
+
+    /// Lets the caller cancel a streaming call. Only a stream that is open in both directions can
+    /// be reset.
+    pub const fn cancellable(mut self) -> Self {
+        self.stays_open = true;
+        self
+    }
+
+    /// Whether a request has any number of replies. A command has one, although it is streamed.
+    pub const fn has_many_replies(&self) -> bool {
+        matches!((self.kind, self.form), (Streaming, Form::Ordinary))
+    }
+
+    pub(super) fn has_name_of(&self, other: &Self) -> bool {
+        self.service == other.service && self.name == other.name
+    }
+
+    /// Returns the method without what may differ among its requests.
+    pub(super) const fn common_part(mut self) -> Self {
+        self.form = Form::Ordinary;
+        self.is_private = false;
+        self.max_output_bytes = 0;
+        self
+    }
+
     /// Returns a copy of the method whose size limit is at most `max_bytes`.
     pub(super) fn limited_to(&self, max_bytes: usize) -> Self {
         Self {
@@ -361,20 +391,14 @@ impl Method {
     }
 }
 
-impl Call {
-    /// The calls that last as long as a client of the caller wants. Each has its own quota of
-    /// concurrent calls.
-    pub(super) const TRANSFERS: [Self; 6] = [
-        Self::BlockStream,
-        Self::Query,
-        Self::FetchAndPin,
-        Self::StatusAll,
-        Self::RecoverAllLocal,
-        Self::Orphans,
-    ];
+/// Returns the methods of Go.
+pub(super) fn all() -> &'static [Method] {
+    &METHODS
+}
 
+impl Call {
     /// Returns the description of the method.
-    pub fn method(self) -> &'static Method {
+    pub const fn method(self) -> &'static Method {
         // A test checks that the table is in the order of the enum variants.
         &METHODS[self as usize]
     }
@@ -387,7 +411,7 @@ mod tests {
     #[test]
     fn method_table_is_in_variant_order() {
         for (index, row) in METHODS.iter().enumerate() {
-            assert_eq!(row.call as usize, index);
+            assert_eq!(row.call.unwrap() as usize, index);
             assert!(
                 matches!(find(row.service, row.name), Lookup::Method(found) if found.call == row.call)
             );

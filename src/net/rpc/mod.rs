@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   caller ── Client ──▶ one stream per call ──▶ remote peer
-//!   remote peer ──▶ stream ──▶ Server: name → policy → argument ──▶ Handler
+//!   remote peer ──▶ stream ──▶ Server: name → policy → argument ──▶ Routes or Handler
 //! ```
 //!
 //! Each call uses one stream, which carries consecutive msgpack values without other framing.
-//! [`methods`] lists the methods and their access policies. The server's [`Handler`] implements
-//! them.
+//! Go's methods are the variants of [`Call`], which the server's [`Handler`] implements. Each call
+//! of ours is a [`Request`], which its component declares and adds to the [`Registry`].
 //!
 //! Invariants:
 //! - Every value has a size limit, and memory grows with the bytes received, not with a declared
@@ -21,7 +21,8 @@
 
 mod client;
 mod codec;
-pub mod methods;
+mod methods;
+mod request;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -29,9 +30,12 @@ mod traced;
 
 use std::time::Duration;
 
+pub use wire::encoding::Failure;
+
 pub use self::client::{Client, Replies, RpcStream};
-pub use self::methods::{Call, closed_calls};
-pub use self::server::{Arguments, Failure, Handler, Outcome, Outcomes, Server};
+pub use self::methods::{Call, Closed, Method, closed_calls};
+pub use self::request::{Encoding, Registry, Request, Routes};
+pub use self::server::{Arguments, Handler, Outcome, Outcomes, Server};
 
 /// Protocol id of the cluster's RPC. Go: `version/version.go`.
 pub const PROTOCOL: &str = "/ipfscluster/1.0/rpc";
@@ -52,6 +56,9 @@ const MAX_HEAD_BYTES: usize = 256 << 10;
 /// Values of the `ErrType` field of a response header. Go: `go-libp2p-gorpc/errors.go`.
 const TYPE_SERVER: i64 = 1;
 const TYPE_AUTHORIZATION: i64 = 3;
+
+/// Begins the error for an unknown service or method. Go: `go-libp2p-gorpc/server.go`.
+const UNKNOWN_PREFIX: &str = "rpc: can't find";
 
 /// An error of an RPC call.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +100,28 @@ pub enum Error {
     /// The stream ended before the response was complete.
     #[error("the stream ended before the answer")]
     NoAnswer,
+    /// The call has carried a command, which has no usable output.
+    #[error("{0}")]
+    Command(#[from] CommandError),
+}
+
+/// Why a [`Method::command`] has no usable output.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    /// The stream has ended without a reply. A Go peer may close it before its error has arrived.
+    #[error("{0} sent no response")]
+    NoResponse(cluster_types::PeerId),
+    /// The peer or its daemon has failed with this message.
+    #[error("{0}")]
+    Failed(String),
+    /// The output does not have the format that the command defines.
+    #[error("cannot read the response to {command}: {cause}")]
+    Unreadable {
+        /// The command with its options.
+        command: String,
+        /// What is wrong with the output.
+        cause: wire::Error,
+    },
 }
 
 impl From<crate::Error> for Error {
@@ -116,6 +145,6 @@ impl Error {
 
     /// Whether the remote peer lacks the method, because it is a Go peer or a peer of 0.4.0.
     pub fn is_unknown_method(&self) -> bool {
-        matches!(self, Self::Server(text) if text.starts_with("rpc: can't find"))
+        matches!(self, Self::Server(text) if text.starts_with(UNKNOWN_PREFIX))
     }
 }

@@ -10,7 +10,7 @@ use base::task::wake_order;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use cluster_types::PeerId;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -22,12 +22,15 @@ use wire::call::{Response, ServiceId};
 use super::codec::{self, Incoming};
 use super::methods::{self, Call, Kind, Lookup, Method, Policy};
 use super::traced::Served;
-use super::{MAX_HEAD_BYTES, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER, UNFINISHED_HEADER};
+use super::{
+    Failure, MAX_HEAD_BYTES, Routes, RpcStream, TYPE_AUTHORIZATION, TYPE_SERVER, UNFINISHED_HEADER,
+    UNKNOWN_PREFIX,
+};
 use crate::ForeignPeers;
 use crate::{Admission, Permit, Quota};
 
 /// Quotas of concurrent calls. Further calls wait, bounded by the network's stream limits. Control
-/// calls share one such quota, and each of [`Call::TRANSFERS`] has another.
+/// calls share one such quota, and each method that is a transfer has another.
 const TRUSTED_CALLS: Quota = Quota::each(64);
 const UNTRUSTED_CALLS: Quota = Quota {
     per_peer: 8,
@@ -58,23 +61,6 @@ const WRITE_BYTES: usize = 32 << 10;
 /// Time that running calls get to finish when the server stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
-/// The failure of an RPC handler.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
-    /// The method failed with this message, which is sent to the caller.
-    #[error("{0}")]
-    Method(String),
-    /// The argument could not be decoded.
-    #[error("msgpack decode error: {0}")]
-    Argument(String),
-}
-
-impl From<wire::Error> for Failure {
-    fn from(error: wire::Error) -> Self {
-        Self::Argument(error.to_string())
-    }
-}
-
 /// A msgpack-encoded reply, or the failure of the method.
 pub type Outcome = Result<Vec<u8>, Failure>;
 
@@ -84,7 +70,7 @@ pub type Outcomes = BoxStream<'static, Outcome>;
 /// The arguments of a streaming method. The stream ends after a failure.
 pub type Arguments = BoxStream<'static, Result<Bytes, Failure>>;
 
-/// The implementation of the RPC methods and of their access control.
+/// The implementation of Go's methods, and the access control of all methods.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
     /// Whether `peer` may call the methods that are restricted to trusted peers.
@@ -94,7 +80,16 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
     /// Whether the method is disabled for all remote callers.
-    fn is_closed(&self, call: Call) -> bool;
+    fn is_closed(&self, method: &Method) -> bool;
+    /// Whether the cluster is private although the daemon of `peer` is public. A handler that
+    /// cannot tell refuses.
+    fn is_exposed(&self, _peer: &PeerId) -> bool {
+        true
+    }
+    /// The handlers of the calls that only Rust peers have.
+    fn routes(&self) -> Option<&Routes> {
+        None
+    }
     /// Runs a unary method. The future is dropped if the caller resets the stream or disconnects.
     async fn call(&self, call: Call, argument: Bytes) -> Outcome;
     /// Runs a streaming method.
@@ -114,16 +109,14 @@ pub struct Server {
 struct Quotas {
     /// Every call starts in this quota, because its method is not known yet.
     control: Admission,
-    transfers: [(Call, Admission); Call::TRANSFERS.len()],
+    transfers: Vec<(Method, Admission)>,
 }
 
 impl Quotas {
-    /// Returns the separate quota of a method, if it is one of [`Call::TRANSFERS`].
-    fn of_transfer(&self, call: Call) -> Option<&Admission> {
-        let (_, quota) = self
-            .transfers
-            .iter()
-            .find(|(transfer, _)| *transfer == call)?;
+    /// Returns the separate quota of a method, if it is a transfer.
+    fn of_transfer(&self, method: &Method) -> Option<&Admission> {
+        let mut transfers = self.transfers.iter();
+        let (_, quota) = transfers.find(|(transfer, _)| transfer.has_name_of(method))?;
         Some(quota)
     }
 }
@@ -132,10 +125,17 @@ impl Server {
     /// Creates a server that dispatches calls to `handler`.
     pub fn new(handler: Arc<dyn Handler>) -> Self {
         let quota = || Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS);
-        let quotas = Quotas {
+        let mut quotas = Quotas {
             control: quota(),
-            transfers: Call::TRANSFERS.map(|call| (call, quota())),
+            transfers: Vec::new(),
         };
+        let extensions = handler.routes().into_iter().flat_map(Routes::methods);
+        for method in methods::all().iter().chain(extensions) {
+            if method.is_transfer && quotas.of_transfer(method).is_none() {
+                quotas.transfers.push((*method, quota()));
+            }
+        }
+
         Self {
             handler,
             quotas: Arc::new(quotas),
@@ -203,8 +203,8 @@ where
 
     let quotas = &*quotas;
     // A transfer leaves the quota of control calls once its method is known.
-    let readmit = move |call: Call| async move {
-        let Some(quota) = quotas.of_transfer(call) else {
+    let readmit = move |method: Method| async move {
+        let Some(quota) = quotas.of_transfer(&method) else {
             return Some(permit);
         };
         drop(permit);
@@ -230,7 +230,7 @@ pub(super) async fn serve_call<S, P>(
     stream: S,
     peer: PeerId,
     handler: &dyn Handler,
-    admit: impl FnOnce(Call) -> P,
+    admit: impl FnOnce(Method) -> P,
 ) -> Result<(), codec::Error>
 where
     P: Future<Output = Option<Permit>>,
@@ -291,16 +291,18 @@ where
     outgoing.looks_complete = matches!(method.kind, Kind::Streaming);
     let _permit = tokio::select! {
         biased;
-        permit = admit(method.call) => permit,
+        permit = admit(method) => permit,
         cause = outgoing.wait_for_reset() => return Err(cause.into()),
     };
 
-    let served = Served::begin(method, &peer);
+    let served = Served::begin(&method, &peer);
     outgoing.served.clone_from(&served);
     let method = &method.limited_to(max_bytes);
     let answered = async {
         match method.kind {
-            Kind::Unary { zero } => unary(incoming, outgoing, service, method, zero, handler).await,
+            Kind::Unary { zero } => {
+                unary(incoming, outgoing, service, method, zero, peer, handler).await
+            }
             Kind::Streaming => streaming(incoming, outgoing, service, method, peer, handler).await,
         }
     };
@@ -319,26 +321,26 @@ struct Refusal {
 }
 
 /// Returns the method that `service` names, if it exists and `peer` may call it.
-fn authorize(
-    service: &ServiceId,
-    peer: &PeerId,
-    handler: &dyn Handler,
-) -> Result<&'static Method, Refusal> {
+fn authorize(service: &ServiceId, peer: &PeerId, handler: &dyn Handler) -> Result<Method, Refusal> {
     let unknown = |error| Refusal {
         error,
         error_type: TYPE_SERVER,
     };
 
-    match methods::find(&service.service, &service.method) {
+    let found = match handler.routes() {
+        Some(routes) => routes.find(&service.service, &service.method),
+        None => methods::find(&service.service, &service.method),
+    };
+    match found {
         Lookup::NoService => Err(unknown(format!(
-            "rpc: can't find service {}",
+            "{UNKNOWN_PREFIX} service {}",
             service.service
         ))),
         Lookup::NoMethod => Err(unknown(format!(
-            "rpc: can't find method {}",
+            "{UNKNOWN_PREFIX} method {}",
             service.method
         ))),
-        Lookup::Method(method) if may_call(method, peer, handler) => Ok(method),
+        Lookup::Method(method) if may_call(&method, peer, handler) => Ok(method),
         Lookup::Method(_) | Lookup::Closed => {
             let error = format!(
                 "client does not have permissions to call {}.{}",
@@ -357,11 +359,63 @@ fn may_call(method: &Method, peer: &PeerId, handler: &dyn Handler) -> bool {
     let is_foreign = handler
         .foreign_peers()
         .is_some_and(|foreign| foreign.contains(peer));
-    if is_foreign && method.call.is_extension() {
+    if is_foreign && method.call.is_none() {
         return false;
     }
 
-    !handler.is_closed(method.call) && (method.policy == Policy::Open || handler.is_trusted(peer))
+    !handler.is_closed(method) && (method.policy == Policy::Open || handler.is_trusted(peer))
+}
+
+/// Starts the typed handler that takes an argument, if there is one.
+fn start_typed(
+    handler: &dyn Handler,
+    method: &Method,
+    caller: PeerId,
+    argument: &[u8],
+) -> Result<Option<Outcomes>, Failure> {
+    match handler.routes() {
+        Some(routes) => routes.start(method, argument, &|| handler.is_exposed(&caller)),
+        None => Ok(None),
+    }
+}
+
+fn unclaimed() -> Failure {
+    Failure::Argument("the method has no request of this form".into())
+}
+
+/// Runs a unary call. A method of Go can have a typed variant, which is tried first.
+async fn dispatch(
+    handler: &dyn Handler,
+    method: &Method,
+    caller: PeerId,
+    argument: Bytes,
+) -> Outcome {
+    match start_typed(handler, method, caller, &argument)? {
+        Some(mut outcomes) => outcomes.next().await.ok_or_else(unclaimed)?,
+        None => {
+            handler
+                .call(method.call.ok_or_else(unclaimed)?, argument)
+                .await
+        }
+    }
+}
+
+/// Runs a streaming call. A typed one reads only its first argument.
+fn dispatch_stream<'a>(
+    handler: &'a dyn Handler,
+    method: &'a Method,
+    caller: PeerId,
+    mut arguments: Arguments,
+) -> BoxStream<'a, Outcome> {
+    if let Some(call) = method.call {
+        return handler.stream_for(caller, call, arguments);
+    }
+
+    let started = async move {
+        let argument = arguments.next().await.transpose()?.unwrap_or_default();
+        start_typed(handler, method, caller, &argument)?.ok_or_else(unclaimed)
+    };
+    started.try_flatten_stream().boxed()
 }
 
 /// The msgpack `nil`, sent as the body of an error response.
@@ -380,6 +434,7 @@ async fn unary<S: AsyncRead + AsyncWrite>(
     service: ServiceId,
     method: &Method,
     zero: &[u8],
+    caller: PeerId,
     handler: &dyn Handler,
 ) -> Result<(), codec::Error> {
     let outcome = match with_request_timeout(incoming.value(method.max_bytes)).await? {
@@ -389,7 +444,7 @@ async fn unary<S: AsyncRead + AsyncWrite>(
             }
             tokio::select! {
                 biased;
-                outcome = handler.call(method.call, argument) => outcome,
+                outcome = dispatch(handler, method, caller, argument) => outcome,
                 cause = outgoing.wait_for_reset() => return Err(cause.into()),
             }
         }
@@ -432,7 +487,7 @@ async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
         }
     });
 
-    let mut outcomes = handler.stream_for(caller, method.call, arguments.boxed());
+    let mut outcomes = dispatch_stream(handler, method, caller, arguments.boxed());
     let success = Response {
         service: service.clone(),
         ..Response::default()

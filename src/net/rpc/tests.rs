@@ -20,6 +20,8 @@ use wire::msgpack::{Reader, Scanner, Writer};
 use super::server::serve_call;
 use super::*;
 
+mod typed;
+
 /// Timeout for test steps, generous enough for a slow machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -34,6 +36,8 @@ impl client::RpcStream for DuplexStream {
 #[derive(Default)]
 struct Fake {
     trusts_none: bool,
+    exposes_all: bool,
+    routes: Routes,
     id: Vec<u8>,
     row: Vec<u8>,
     n_written: AtomicUsize,
@@ -52,8 +56,16 @@ impl Drop for NotifyOnDrop {
 
 #[async_trait]
 impl Handler for Fake {
-    fn is_closed(&self, call: Call) -> bool {
-        call == Call::RepoGcLocal
+    fn is_closed(&self, method: &Method) -> bool {
+        method.call == Some(Call::RepoGcLocal)
+    }
+
+    fn is_exposed(&self, _: &PeerId) -> bool {
+        self.exposes_all
+    }
+
+    fn routes(&self) -> Option<&Routes> {
+        Some(&self.routes)
     }
 
     fn is_trusted(&self, _: &PeerId) -> bool {
@@ -94,7 +106,7 @@ impl Handler for Fake {
     fn stream(&self, call: Call, mut arguments: Arguments) -> Outcomes {
         let id = self.id.clone();
         match call {
-            Call::Peers | Call::Query => {
+            Call::Peers => {
                 let started = Arc::clone(&self.started);
                 let released = NotifyOnDrop(Arc::clone(&self.released));
                 stream::once(async move {
@@ -122,6 +134,40 @@ impl Handler for Fake {
             .into_stream()
             .boxed(),
         }
+    }
+}
+
+/// The ordinary request of `IPFSConnector.Query`.
+struct Read;
+
+impl Request for Read {
+    type Reply = ();
+    const METHOD: Method = Method::QUERY;
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |_| wire::daemon::encode_bytes(b"cat"),
+        read: |_| Ok(Some(Self)),
+        write_reply: |()| NOTHING.to_vec(),
+        read_reply: |_, _, _| Ok(()),
+    };
+}
+
+/// Returns a handler that never replies to [`Read`].
+fn with_endless_query() -> Fake {
+    let fake = Fake::default();
+    let registry = Registry::default();
+    let signals = (Arc::clone(&fake.started), Arc::clone(&fake.released));
+    registry.serve_stream(&signals, |(started, released), Read| {
+        let released = NotifyOnDrop(released);
+        Box::pin(stream::once(async move {
+            let _released = released;
+            started.notify_one();
+            std::future::pending().await
+        }))
+    });
+
+    Fake {
+        routes: registry.finish(),
+        ..fake
     }
 }
 
@@ -443,7 +489,7 @@ async fn call_is_cancelled_when_caller_disconnects() {
 
 #[tokio::test]
 async fn dropping_client_future_cancels_remote_call() {
-    let handler = Arc::new(Fake::default());
+    let handler = Arc::new(with_endless_query());
     handler.hangs.store(true, Ordering::SeqCst);
     let tasks = Tasks::new();
     let callee = network(&tasks).await;
@@ -459,7 +505,7 @@ async fn dropping_client_future_cancels_remote_call() {
     caller.add_addr(&addr).unwrap();
     let client = Client::new(caller);
     // Most streaming calls have half-closed their stream and cannot reset it. A relayed read can.
-    let mut replies = client.stream(peer, Call::Query, stream::empty().boxed());
+    let mut replies = client.send_stream(peer, Read);
     tokio::select! {
         _ = replies.next() => panic!("nobody answers"),
         started = tokio::time::timeout(LIMIT, handler.started.notified()) => started.unwrap(),
@@ -551,14 +597,19 @@ async fn transfers_leave_the_quota_of_control_calls_free() {
     let peer = PeerId::random();
     tasks.spawn(
         "server",
-        Server::new(Arc::new(Fake::default())).serve(rx, |stream| stream, tasks.token()),
+        Server::new(Arc::new(with_endless_query())).serve(rx, |stream| stream, tasks.token()),
     );
     let mut open = Vec::new();
-    for call in [Call::Query, Call::BlockStream, Call::StatusAll].repeat(70) {
+    let transfers = [
+        &Method::QUERY,
+        Call::BlockStream.method(),
+        Call::StatusAll.method(),
+    ];
+    for method in transfers.repeat(70) {
         let (mut ours, theirs) = tokio::io::duplex(256);
         let name = ServiceId {
-            service: call.method().service.into(),
-            method: call.method().name.into(),
+            service: method.service.into(),
+            method: method.name.into(),
         };
         ours.write_all(&name.encode()).await.unwrap();
         tx.send((peer, theirs)).await.unwrap();
@@ -599,7 +650,7 @@ async fn an_untrusted_caller_has_a_size_limit_and_a_deadline() {
             .unwrap_err()
     };
     let error = call(
-        Call::Holds,
+        Call::PeerAdd,
         &[&b"\xda\x20\x00"[..], &[b'a'; 0x2000]].concat(),
     )
     .await;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use cluster_api::Result;
+use cluster_api::{Error, Result};
 use cluster_types::{PeerId, PinAtRisk, Replica, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use net::rpc::{Call, NOTHING};
+use members::Heads;
+use net::rpc::Call;
 use tokio::time::timeout;
 
 use crate::context::{COMMAND_TIMEOUT, Context};
-use crate::failed;
 
 /// Timeout for the peer to list all its pins.
 const LISTING_TIMEOUT: Duration = Duration::from_mins(10);
@@ -25,8 +25,8 @@ pub(super) async fn of(context: &Context, peer: PeerId) -> Result<Vec<PinAtRisk>
     }
 
     let listed = timeout(LISTING_TIMEOUT, list_unknown(context, peer)).await;
-    listed.map_err(failed).flatten().map_err(|cause| {
-        failed(format!(
+    listed.map_err(Error::internal).flatten().map_err(|cause| {
+        Error::internal(format!(
             "cannot tell whether the untrusted peer {peer} has pins of its own; compare `pin ls` \
              there and here: {}",
             cause.message
@@ -36,14 +36,8 @@ pub(super) async fn of(context: &Context, peer: PeerId) -> Result<Vec<PinAtRisk>
 
 /// Returns whether this peer is known to have all changes of `peer`. A Go peer does not tell.
 async fn has_changes_of(context: &Context, peer: PeerId) -> bool {
-    let reply = context
-        .rpc
-        .call(peer, Call::Heads, NOTHING.to_vec(), Some(COMMAND_TIMEOUT));
-    let Ok(reply) = reply.await else {
-        return false;
-    };
-    wire::replicas::decode_position(&reply)
-        .is_ok_and(|position| context.consensus.has_merged(&position.heads))
+    let position = context.rpc.send(peer, &Heads, Some(COMMAND_TIMEOUT)).await;
+    position.is_ok_and(|position| context.consensus.has_merged(&position.heads))
 }
 
 async fn list_unknown(context: &Context, peer: PeerId) -> Result<Vec<PinAtRisk>> {
@@ -54,11 +48,11 @@ async fn list_unknown(context: &Context, peer: PeerId) -> Result<Vec<PinAtRisk>>
 
     let mut unknown = Vec::new();
     while unknown.len() < MAX_LISTED
-        && let Some(reply) = replies.try_next().await.map_err(failed)?
+        && let Some(reply) = replies.try_next().await.map_err(Error::internal)?
     {
-        let row = wire::status::decode(&reply, peer).map_err(failed)?;
+        let row = wire::status::decode(&reply, peer).map_err(Error::internal)?;
         let is_unpin = Replica::of(&row.short) == Replica::Retained && row.short.retained.is_none();
-        if !is_unpin && !pinset.contains(&row.cid).map_err(failed)? {
+        if !is_unpin && !pinset.contains(&row.cid).map_err(Error::internal)? {
             unknown.push(PinAtRisk {
                 cid: row.cid,
                 name: "only in the pinset of this untrusted peer".to_owned(),

@@ -17,7 +17,8 @@ pub(crate) struct Explanation {
 }
 
 impl Explanation {
-    /// Returns the sentence that says why a pin waits.
+    /// Returns the sentence that says why a pin waits. A drain's reason crosses between peers only
+    /// as this text, so [`Self::is_about`] derives its test from here.
     pub(crate) fn sentence(cid: &Cid, cause: &str) -> String {
         format!("{cid} waits because {cause}")
     }

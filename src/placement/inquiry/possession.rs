@@ -4,13 +4,12 @@
 use cluster_types::{Cid, PeerId, Pin};
 use custody::Possession;
 use tokio::time::timeout;
-use wire::custody::{Possessions, Query};
 
 use super::possession_in;
 use crate::context::Context;
 use crate::mfs_root;
 use crate::probe::BATCH_TIMEOUT;
-use crate::sizes::{Failure, query_json};
+use crate::queries::{Failure, PossessionOf};
 
 /// Returns what `peer` possesses of a few dozen pins at most. The result has one entry per pin.
 pub(super) async fn of(context: &Context, peer: PeerId, pins: &[&Pin]) -> Vec<Possession> {
@@ -40,11 +39,7 @@ pub(super) async fn lacks_ledger(context: &Context, peer: PeerId, cid: Cid) -> b
         return false;
     }
 
-    let command = Query::Possession(vec![cid]).to_command();
-    let response = timeout(
-        BATCH_TIMEOUT,
-        query_json::<Possessions>(context, peer, &command),
-    );
+    let response = timeout(BATCH_TIMEOUT, context.query(peer, PossessionOf(vec![cid])));
     !matches!(response.await, Ok(Ok(_)))
 }
 
@@ -53,8 +48,7 @@ async fn ask(context: &Context, peer: PeerId, cids: &[Cid]) -> Vec<Possession> {
         return context.tracker.possessions(cids).await;
     }
 
-    let command = Query::Possession(cids.to_vec()).to_command();
-    match query_json::<Possessions>(context, peer, &command).await {
+    match context.query(peer, PossessionOf(cids.to_vec())).await {
         Ok(possessions) => possessions.to_vec(cids.len()),
         // Go peers and followers report only their replicas.
         Err(Failure::Unsupported) => {
