@@ -544,7 +544,8 @@ fn all_calls(data: &[u8]) {
     let _ = wire::statements::decode(data);
     let _ = wire::bars::Message::decode(data);
     let _ = (wire::hub::decode_batch(data), wire::hub::decode_reply(data));
-    let _ = wire::custody::Query::parse(&String::from_utf8_lossy(data));
+    let _ =
+        <Vec<cluster_types::Cid> as wire::custody::Options>::read(&String::from_utf8_lossy(data));
     let _ = (
         moves::decode_request(data),
         moves::decode_progress(data, from),

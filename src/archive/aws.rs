@@ -312,7 +312,7 @@ pub(crate) fn is_plain(name: &str, allowed: &str) -> bool {
 
 /// Returns the settings of the chosen profile. The credentials file takes precedence over the
 /// config file.
-fn read_profile(env: Env<'_>) -> Result<HashMap<String, Error>, String> {
+fn read_profile(env: Env<'_>) -> Result<HashMap<String, String>, Error> {
     let chosen = env("AWS_PROFILE").or_else(|| env("AWS_DEFAULT_PROFILE"));
     let name = chosen.as_deref().unwrap_or("default");
     let mut settings = HashMap::new();

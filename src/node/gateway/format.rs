@@ -2,7 +2,6 @@
 //! <https://specs.ipfs.tech/http-gateways/path-gateway/>.
 
 use cluster_types::go::query::Query;
-use http::StatusCode;
 use http::header::{ACCEPT, HeaderMap};
 
 use super::response::GatewayError;

@@ -17,7 +17,6 @@ use cluster_api::access::is_host_well_formed;
 use cluster_config::PublicGateway;
 use cluster_types::go::query::path_escape;
 use cluster_types::{Cid, parse_cid};
-use http::StatusCode;
 use http::header::{HOST, HeaderMap};
 use http::request::Parts;
 use ipld::LIBP2P_KEY;

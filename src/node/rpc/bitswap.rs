@@ -147,7 +147,8 @@ pub(super) async fn bandwidth(core: Arc<Core>, call: Call) -> Result<Reply, Fail
     }
 
     let protocol = call.has("proto").then(|| call.text("proto").to_owned());
-    let interval = GoDuration::parse(call.text("interval")).map_err(Failure::new)?;
+    let interval = GoDuration::parse(call.text("interval"))
+        .map_err(|cause| Failure::new(cause.to_string()))?;
     let interval = interval.to_std().max(MIN_INTERVAL);
     let n_lines = if call.flag("poll") { usize::MAX } else { 1 };
 

@@ -51,7 +51,11 @@ pub(super) async fn ls(_core: Arc<Core>, _call: Call) -> Result<Reply, Failure> 
 /// Handles `log/level`, which shows levels, or sets them if it has a second argument.
 pub(super) async fn level(_core: Arc<Core>, call: Call) -> Result<Reply, Failure> {
     let control = control()?;
-    let level_of = |name: &str| control.level(name).map_err(Failure::new);
+    let level_of = |name: &str| {
+        control
+            .level(name)
+            .map_err(|cause| Failure::new(cause.to_string()))
+    };
     let subsystem_arg = call.args.first().map_or("", String::as_str);
     let level_arg = call.args.get(1).map_or("", String::as_str);
 
@@ -82,7 +86,9 @@ pub(super) async fn level(_core: Arc<Core>, call: Call) -> Result<Reply, Failure
         level => level.to_owned(),
     };
 
-    control.set_level(&names, &level).map_err(Failure::new)?;
+    control
+        .set_level(&names, &level)
+        .map_err(|cause| Failure::new(cause.to_string()))?;
     let message = format!("Changed log level of '{subsystem}' to '{level}'");
     info!(target: "node", "{message}");
     Ok(Reply::one(&json!({"Message": format!("{message}\n")})))

@@ -182,7 +182,7 @@ async fn dispatch(core: Arc<Core>, request: Request) -> Response {
 
     let mut call = match Call::parse(&endpoint.signature, arg, request) {
         Ok(call) => call,
-        Err(rejection) => return plain(StatusCode::BAD_REQUEST, &rejection),
+        Err(rejection) => return plain(StatusCode::BAD_REQUEST, &rejection.to_string()),
     };
     if endpoint.is_json_only()
         && let Err(refusal) = call.require_json()

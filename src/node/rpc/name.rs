@@ -206,7 +206,7 @@ fn validity(call: &Call) -> Result<(Duration, Duration), Failure> {
         return Ok((lifetime, names::TTL.min(lifetime)));
     }
 
-    let ttl = GoDuration::parse(text).map_err(Failure::new)?;
+    let ttl = GoDuration::parse(text).map_err(|cause| Failure::new(cause.to_string()))?;
     if ttl.0 < 0 {
         return Err(Failure::new(format!(
             "ttl must not be negative, got {text}"

@@ -57,7 +57,7 @@ pub(super) async fn edit<R: Send + 'static>(
 /// Parses addresses that must end in a peer ID.
 fn peer_addrs(args: &[String]) -> Result<Vec<Multiaddr>, Failure> {
     let parse = |text: &String| {
-        let addr = parse_multiaddr(text).map_err(Failure::new)?;
+        let addr = parse_multiaddr(text).map_err(|cause| Failure::new(cause.to_string()))?;
         if split_peer(&addr).is_some() {
             Ok(addr)
         } else {
@@ -93,7 +93,7 @@ pub(super) async fn bootstrap_add(core: Arc<Core>, mut call: Call) -> Result<Rep
             continue;
         }
 
-        let addr = parse_multiaddr(&text).map_err(Failure::new)?;
+        let addr = parse_multiaddr(&text).map_err(|cause| Failure::new(cause.to_string()))?;
         match split_peer(&addr) {
             None => return Err(Failure::new(format!("invalid bootstrap address: {text}"))),
             Some((_, transport)) if transport.is_empty() => {

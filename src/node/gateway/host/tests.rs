@@ -165,7 +165,7 @@ async fn subdomains_map_to_content_paths() {
         let refused = route(&host, &format!("/ipfs/{long}"), &[])
             .await
             .unwrap_err();
-        assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{host}");
+        assert_eq!(refused.status, http::StatusCode::BAD_REQUEST, "{host}");
         assert!(
             refused
                 .message
