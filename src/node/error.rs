@@ -21,25 +21,9 @@ pub enum Error {
     /// A write failed or was refused.
     #[error("{0}")]
     Write(String),
-    /// The start of the message of an [`Error::Write`] at the storage limit or on a full disk. Go:
-    /// Kubo `core/corerepo/gc.go`.
-    #[error("{}", blockstore::Error::FULL)]
-    Full,
-    /// The CID to unpin has no pin of its own. Go: boxo `pinning/pinner`.
-    #[error("{}", blockstore::Error::NotPinned)]
-    NotPinned,
-    /// A direct pin was requested for a CID that is pinned recursively.
-    #[error("{}", blockstore::Error::PinnedRecursively(*_0))]
-    PinnedRecursively(Cid),
-    /// A non-recursive unpin was requested for a CID that is pinned recursively.
-    #[error("{}", blockstore::Error::IsPinnedRecursively(*_0))]
-    IsPinnedRecursively(Cid),
-    /// The source of a pin update is not pinned recursively.
-    #[error("{}", blockstore::Error::UpdateFrom)]
-    UpdateFrom,
-    /// The target of a pin update is already pinned recursively.
-    #[error("{}", blockstore::Error::UpdateTo)]
-    UpdateTo,
+    /// The block store has refused a change of its pins, or a second garbage collection.
+    #[error(transparent)]
+    Refused(blockstore::Error),
     /// A block is not stored locally, and fetching is disabled.
     #[error("block was not found locally (offline): ipld: could not find {0}")]
     NotFound(Cid),
@@ -49,9 +33,6 @@ pub enum Error {
     /// A content path does not exist.
     #[error(transparent)]
     NoPath(read::Missing),
-    /// A garbage collection was requested while another was running.
-    #[error("{}", blockstore::Error::Collecting)]
-    Collecting,
     /// The denylist refuses the content.
     #[error("{}", read::Error::Denied)]
     Denied,
@@ -106,13 +87,8 @@ impl From<blockstore::Error> for Error {
             blockstore::Error::Start(text) => Self::Start(text),
             blockstore::Error::Stopped => Self::Stopped,
             blockstore::Error::Write(text) => Self::Write(text),
-            blockstore::Error::NotPinned => Self::NotPinned,
-            blockstore::Error::PinnedRecursively(cid) => Self::PinnedRecursively(cid),
-            blockstore::Error::IsPinnedRecursively(cid) => Self::IsPinnedRecursively(cid),
-            blockstore::Error::UpdateFrom => Self::UpdateFrom,
-            blockstore::Error::UpdateTo => Self::UpdateTo,
-            blockstore::Error::Collecting => Self::Collecting,
             blockstore::Error::Message(text) => Self::Message(text),
+            refusal => Self::Refused(refusal),
         }
     }
 }

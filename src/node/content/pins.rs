@@ -312,13 +312,13 @@ pub(crate) async fn update(source: &Source, from: Cid, to: Cid, unpins: bool) ->
 
     let is_recursive = |pin: Option<Pin>| pin.is_some_and(|pin| pin.kind == PinKind::Recursive);
     if !is_recursive(from_pin) {
-        return Err(Error::UpdateFrom);
+        return Err(blockstore::Error::UpdateFrom.into());
     }
     if from == to {
         return Ok(());
     }
     if is_recursive(to_pin) {
-        return Err(Error::UpdateTo);
+        return Err(blockstore::Error::UpdateTo.into());
     }
 
     let seen = complete_parts(source, from, to).await?;
