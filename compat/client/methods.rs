@@ -36,7 +36,7 @@ fn no_route<T>(what: &str) -> Result<T> {
 
 /// Returns the error for a trait whose operations are methods of the client.
 fn own_methods<T>(what: &str) -> Result<T> {
-    Err(Error::internal(format!(
+    Err(Error::absent(format!(
         "for {what} of a remote peer, call the methods of RestClient"
     )))
 }

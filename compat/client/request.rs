@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use cluster_api::{self as api, Code, PREFERS_REASONS, Upload};
+use cluster_api::{
+    self as api, Code, FAILURE_HEADER, PREFERS_ERROR_CODES, PREFERS_REASONS, Upload,
+};
 use cluster_http::client::{Link, Reply};
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
-use cluster_types::headers::{
-    FAILURE, ONE_MACHINE, PREFERS_ERROR_CODES, PREFERS_OMISSIONS, UPLOAD_SIZE,
-};
+use cluster_types::headers::{ONE_MACHINE, PREFERS_OMISSIONS, UPLOAD_SIZE};
 use cluster_types::{Omissions, Page};
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{
@@ -533,7 +533,9 @@ impl OpenResponse {
         let (head, body) = response.into_parts();
         let headers = &head.headers;
 
-        let code = headers.get(FAILURE).and_then(|code| code.to_str().ok());
+        let code = headers
+            .get(FAILURE_HEADER)
+            .and_then(|code| code.to_str().ok());
         let next = headers
             .get(X_NEXT_CURSOR)
             .and_then(|next| next.to_str().ok());

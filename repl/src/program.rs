@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use args::exit::{self, Failure};
 use args::table::Values;
-use args::{complete, empty, man, offers};
+use args::{complete, empty, man};
 use cluster_client::{Dialer, RestClient, without_credentials};
 use cluster_types::go::time::Time;
 use ctl::{blame_host_variable, connect, host_list};
@@ -22,7 +22,7 @@ use crate::shell::error::CommandError;
 use crate::shell::host::{Address, Connector};
 use crate::shell::pipe::Format;
 use crate::shell::screen::Screen;
-use crate::shell::{catalog, editor, script};
+use crate::shell::{catalog, editor, offers, script};
 
 /// Number of runtime worker threads for background tasks.
 const N_WORKERS: usize = 2;

@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use crate::shell::catalog::{self, Action};
 use crate::shell::commands::errors::ErrorGroup;
 use crate::shell::commands::watch::{Watch, WatchArgs};
-use crate::shell::commands::{connect, ctl, diff, errors, peers, pins, settings, top, why};
+use crate::shell::commands::{self, connect, diff, errors, peers, pins, settings, top, why};
 use crate::shell::destination::Delivery;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::{self, ConfirmPolicy, Confirmer};
@@ -552,7 +552,7 @@ impl Session {
                 confirmer
                     .confirm_command(&host.client, run, &host.cache.snapshot().names)
                     .await?;
-                ctl::run(host, &self.screen, run, pipe).await
+                commands::ctl::run(host, &self.screen, run, pipe).await
             }
         }
     }
@@ -781,7 +781,7 @@ async fn remove_paths(
     confirmer
         .confirm_command(&host.client, &run, &names)
         .await?;
-    Box::pin(ctl::run(host, confirmer.screen, &run, pipe)).await?;
+    Box::pin(commands::ctl::run(host, confirmer.screen, &run, pipe)).await?;
     Ok(pins)
 }
 

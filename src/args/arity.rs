@@ -11,9 +11,9 @@ use super::table::{App, Command, Run};
 const MAX_QUOTED: usize = 3;
 
 /// The arguments of a command line beyond those that its command takes.
-pub(crate) struct Surplus {
+pub struct Surplus {
     /// Number of arguments that the command takes.
-    pub(crate) n_taken: usize,
+    pub n_taken: usize,
     command: String,
     synopsis: &'static str,
     quoted: String,
@@ -21,7 +21,7 @@ pub(crate) struct Surplus {
 
 impl Surplus {
     /// Returns `None` if the command takes all its arguments.
-    pub(crate) fn of(app: &App, run: &Run) -> Option<Self> {
+    pub fn of(app: &App, run: &Run) -> Option<Self> {
         let command = app.command(&run.path)?;
         let n_taken = max_arguments(command)?;
         let further = run.args.get(n_taken..).filter(|args| !args.is_empty())?;
@@ -44,7 +44,7 @@ impl Surplus {
     }
 
     /// Returns the error of a command that refuses to run.
-    pub(crate) fn refusal(&self) -> String {
+    pub fn refusal(&self) -> String {
         let command = &self.command;
         let quoted = &self.quoted;
         let synopsis = self.synopsis;
@@ -63,7 +63,7 @@ impl Surplus {
     }
 
     /// Returns the warning of a command that runs without the further arguments.
-    pub(crate) fn warning(&self) -> String {
+    pub fn warning(&self) -> String {
         let command = &self.command;
         let quoted = &self.quoted;
 

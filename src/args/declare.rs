@@ -29,7 +29,7 @@ pub struct App {
 
 impl App {
     /// Returns the command or group at `path`.
-    pub(crate) fn command(&self, path: &[&str]) -> Option<&Command> {
+    pub fn command(&self, path: &[&str]) -> Option<&Command> {
         let (name, above) = path.split_last()?;
         let siblings = match above {
             [] => &self.commands,
@@ -65,7 +65,7 @@ pub struct Command {
 
 impl Command {
     /// Declares the kinds of the positional arguments.
-    pub(crate) fn taking(self, kinds: &'static [Argument]) -> Self {
+    pub fn taking(self, kinds: &'static [Argument]) -> Self {
         Self { kinds, ..self }
     }
 }
@@ -111,10 +111,10 @@ pub enum Argument {
 }
 
 impl Argument {
-    pub(crate) const SWITCH: Self = Self::Word(&["on", "off"]);
+    pub const SWITCH: Self = Self::Word(&["on", "off"]);
 
     /// Returns the kind of the argument at index `n`, or `None` if there are no `kinds`.
-    pub(crate) fn at(kinds: &[Self], n: usize) -> Option<Self> {
+    pub fn at(kinds: &[Self], n: usize) -> Option<Self> {
         kinds.get(n).or(kinds.last()).copied()
     }
 }
@@ -250,7 +250,7 @@ impl Flag {
 }
 
 /// Declares a command without subcommands.
-pub(crate) fn command(
+pub fn command(
     name: &'static str,
     args_usage: &'static str,
     usage: &'static str,
@@ -268,7 +268,7 @@ pub(crate) fn command(
 }
 
 /// Declares a group of subcommands.
-pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
+pub fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
     Command {
         name,
         usage,
@@ -278,7 +278,7 @@ pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Comma
 }
 
 /// Marks a command as omitted from help pages.
-pub(super) fn hidden(command: Command) -> Command {
+pub fn hidden(command: Command) -> Command {
     Command {
         hidden: true,
         ..command
@@ -286,7 +286,7 @@ pub(super) fn hidden(command: Command) -> Command {
 }
 
 /// Lets an empty positional argument pass, for the reasons of [`Flag::accepting_empty`].
-pub(crate) fn accepting_empty(command: Command) -> Command {
+pub fn accepting_empty(command: Command) -> Command {
     Command {
         accepts_empty: true,
         ..command

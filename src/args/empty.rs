@@ -11,7 +11,7 @@ pub fn refusal(what: &str) -> String {
 }
 
 /// Fails if one of the positional arguments of `command` is empty.
-pub(crate) fn check(command: &str, args: &[OsString]) -> Result<(), String> {
+pub fn check(command: &str, args: &[OsString]) -> Result<(), String> {
     match args.iter().position(|arg| arg.is_empty()) {
         Some(at) => Err(refusal(&format!("argument {} of {command}", at + 1))),
         None => Ok(()),

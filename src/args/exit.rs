@@ -54,7 +54,7 @@ pub fn print(text: &str) {
 }
 
 /// Fails if [`print()`] has lost output.
-pub(crate) fn check_output() -> Result<(), Failure> {
+pub fn check_output() -> Result<(), Failure> {
     match OUTPUT_ERROR.get() {
         Some(cause) => Err(Failure::new("writing to standard output", cause)),
         None => Ok(()),

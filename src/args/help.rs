@@ -3,7 +3,7 @@
 use super::declare::{App, Command, Flag, Kind};
 
 /// Placeholder for the program name in descriptions of commands that several programs share.
-pub(crate) const PROGRAM: &str = "PROGRAM";
+pub const PROGRAM: &str = "PROGRAM";
 
 /// Maximum length of a line, which the Go implementation's tests check. Go: `sharness/t0010`.
 const MAX_COLUMNS: usize = 120;
@@ -63,7 +63,7 @@ pub fn app(app: &App) -> String {
 }
 
 /// Lists the commands of a program. Those of ctl and the shell are grouped by task.
-pub(crate) fn by_task(mut rows: Vec<(String, String)>) -> String {
+pub fn by_task(mut rows: Vec<(String, String)>) -> String {
     if !rows.iter().any(|(name, _)| name == "pin") {
         return aligned(&rows);
     }

@@ -484,7 +484,7 @@ fn unknown_command(word: &str, commands: &[Command]) -> Done {
 }
 
 /// Returns the name with the smallest edit distance to `word`, if it is close enough to suggest.
-pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     if word.len() > 40 {
         return None;
     }

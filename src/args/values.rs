@@ -17,9 +17,9 @@ pub struct Values {
     /// The canonical names of the flags that were given on the command line.
     arguments: Vec<&'static str>,
     /// For each argument of a removal, the name that the shell has replaced with its CID, if any.
-    pub(crate) given_names: Vec<Option<String>>,
+    pub given_names: Vec<Option<String>>,
     /// Whether the user has typed a shortcut such as `rm`, which need not behave like Go's command.
-    pub(crate) is_shortcut: bool,
+    pub is_shortcut: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -89,7 +89,7 @@ impl Values {
 
     /// Returns whether the flag was given on the command line, and not only by its environment
     /// variable.
-    pub(crate) fn is_argument(&self, name: &str) -> bool {
+    pub fn is_argument(&self, name: &str) -> bool {
         self.names
             .get(name)
             .is_some_and(|name| self.arguments.contains(name))
@@ -135,7 +135,7 @@ impl Values {
     }
 
     /// Returns a duration flag as the user wrote it, or an empty string if it is not set.
-    pub(crate) fn duration_text(&self, name: &str) -> &str {
+    pub fn duration_text(&self, name: &str) -> &str {
         match self.get(name) {
             Some(Value::Duration(_, text)) => text,
             _ => "",
@@ -162,7 +162,7 @@ impl Values {
     }
 
     /// Forgets the value of a flag, and that it was given.
-    pub(crate) fn unset(&mut self, name: &str) {
+    pub fn unset(&mut self, name: &str) {
         self.values.remove(name);
         self.arguments.retain(|given| *given != name);
     }

@@ -249,7 +249,7 @@ Each event has an ID. Use --after to resume where an earlier run ended.
 }
 
 /// Declares the script flags that `ipfs-cluster-repl` and `ipfs-cluster-ctl shell` share.
-pub(crate) fn script_flags() -> Vec<Flag> {
+pub fn script_flags() -> Vec<Flag> {
     vec![
         Flag::string("c", "run these `COMMANDS` and exit", ""),
         Flag::string(

@@ -6,7 +6,7 @@ use cluster_types::text::{escaped, is_control};
 use cluster_types::{Cid, parse_cid};
 
 /// Escapes control and invisible characters, for example as `\u{1b}`, `\n` or `\t`.
-pub(crate) fn clean(text: &str) -> Cow<'_, str> {
+pub fn clean(text: &str) -> Cow<'_, str> {
     escaped(text, needs_escape)
 }
 
@@ -22,7 +22,7 @@ fn needs_escape(c: char) -> bool {
 /// Quotes text as one word that both our shell and a POSIX shell parse back unchanged. The text
 /// must not contain control characters. Backslashes are used so that the common prefix of several
 /// completions never leaves a quote open.
-pub(crate) fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     let mut word = String::with_capacity(text.len());
     for c in text.chars() {
         // `=` needs no escaping in `peer=alpha`, but elsewhere it could become part of an operator.

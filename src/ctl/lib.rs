@@ -75,8 +75,8 @@ use futures::future::LocalBoxFuture;
 use tokio::time::timeout;
 
 pub use self::app::app;
-pub(crate) use self::app::script_flags;
-pub(crate) use self::archive::interrupt::until_interrupted;
+pub use self::app::script_flags;
+pub use self::archive::interrupt::until_interrupted;
 pub use self::archive::run::run_archive;
 pub use self::cluster::tokens::{TokenError, from_env as token_from_env};
 use self::cluster::{activity, events, health, mfs, peers, space, summary, tokens};
@@ -84,7 +84,7 @@ use self::folders::remove::Targets;
 use self::folders::{change, history, remove};
 use self::lookup::{find, names, peer_names};
 use self::output::{Failure, Output};
-pub(crate) use self::pinset::unpin::tokens_question;
+pub use self::pinset::unpin::tokens_question;
 use self::pinset::{backup, hand_over, owners, pin, removed, status, unpin, why};
 use self::placement::{audit, maintenance, moves, orphans};
 use self::request::Request;
@@ -425,7 +425,7 @@ pub async fn blame_host_variable(globals: &Values, dialer: DialerOf<'_>) {
 }
 
 /// Returns the comma-separated hosts of `--host`.
-pub(crate) fn host_list(globals: &Values) -> &str {
+pub fn host_list(globals: &Values) -> &str {
     match globals.string("host") {
         // An empty environment variable counts as unset.
         "" if !globals.is_argument("host") => app::DEFAULT_HOST,

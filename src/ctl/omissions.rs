@@ -40,7 +40,7 @@ pub(super) fn report(
 }
 
 /// Fails if a list has come from a peer that has not received the pinset.
-pub(crate) fn require_pinset(omissions: &Omissions) -> Result<(), Failure> {
+pub fn require_pinset(omissions: &Omissions) -> Result<(), Failure> {
     match explain(omissions.pinset) {
         Some(cause) if omissions.pinset == PinsetState::Unknown => {
             let failure = exit::Failure::new("listing pins", cause);
@@ -51,7 +51,7 @@ pub(crate) fn require_pinset(omissions: &Omissions) -> Result<(), Failure> {
 }
 
 /// Returns the warning for a result from a pinset that is unknown or outdated.
-pub(crate) fn pinset_warning(omissions: &Omissions) -> Option<String> {
+pub fn pinset_warning(omissions: &Omissions) -> Option<String> {
     explain(omissions.pinset).map(|cause| format!("Warning: {cause}"))
 }
 
@@ -74,7 +74,7 @@ pub(super) fn warn_of_offline_members(omissions: &Omissions, output: &mut Output
 }
 
 /// Returns whether a status says only that a member or its IPFS daemon did not respond.
-pub(crate) fn is_silent(row: &PinInfoShort) -> bool {
+pub fn is_silent(row: &PinInfoShort) -> bool {
     let failure = PinFailure::of(row.status, &row.error);
     row.status == TrackerStatus::CLUSTER_ERROR
         || row.status == TrackerStatus::UNDEFINED

@@ -55,7 +55,7 @@ pub(super) fn gc_command(flags: Vec<Flag>) -> Command {
 }
 
 /// Returns the command for which `name` is an alias.
-pub(crate) fn alias(name: &str) -> Option<[&'static str; 2]> {
+pub fn alias(name: &str) -> Option<[&'static str; 2]> {
     let (_, path) = ALIASES.iter().find(|(alias, _)| *alias == name)?;
     Some(*path)
 }

@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use args::arity::Surplus;
 use args::declare::command;
+use args::empty;
 use args::habits::hints;
 use args::table::{App, Argument, Command, Flag, Run, Stop, Values, nearest, parse_flags};
-use args::{ctl, empty};
 use ctl::folders::{remove, search};
 use ctl::render::view::excerpt;
 

@@ -2,7 +2,6 @@
 
 use cluster_api::Code;
 use cluster_client::{self as client, ErrorKind, TransportFailure};
-use cluster_types::api::space::NOT_ENOUGH_PEERS;
 use ctl::answer::essence;
 use ctl::lookup::names::NameError;
 use ctl::lookup::peer_names::Unresolved;
@@ -105,8 +104,8 @@ pub(crate) fn with_suggestion(message: &str, kind: Option<&ErrorKind>) -> String
         }
         Some(ErrorKind::Refusal(Code::PinNotFound)) => "; use find TEXT to search by name",
         Some(ErrorKind::Refusal(Code::Follower)) => "; connect to a peer that is not a follower",
+        Some(ErrorKind::Refusal(Code::NotEnoughPeers)) => "; run peers to list the peers",
         // The Go implementation fixes the words of the remaining errors.
-        _ if message.starts_with(NOT_ENOUGH_PEERS) => "; run peers to list the peers",
         _ if message.ends_with("Recursive option is not set") => "; use add -r for directories",
         _ if message.ends_with("EOF") => "; the peer closed the connection",
         _ => "",

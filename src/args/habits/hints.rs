@@ -11,7 +11,7 @@ const SERVICE: &str = "ipfs-cluster-service";
 const SHELL: &str = "ipfs-cluster-repl";
 
 /// Returns a hint for `word`, which is not a command of the group at `path`.
-pub(crate) fn for_command(app: &App, path: &[&str], word: &str) -> Option<String> {
+pub fn for_command(app: &App, path: &[&str], word: &str) -> Option<String> {
     let tables: &[&[Hint]] = match app.name.as_str() {
         CTL | SHELL => &[vocabulary::CTL_COMMANDS],
         SERVICE => &[vocabulary::SERVICE_COMMANDS],
@@ -59,12 +59,7 @@ fn in_groups(app: &App, word: &str) -> Option<String> {
 }
 
 /// Returns a hint for the first flag in `args` that the command at `path` does not have.
-pub(crate) fn for_flag(
-    app: &App,
-    path: &[&str],
-    flags: &[Flag],
-    args: &[OsString],
-) -> Option<String> {
+pub fn for_flag(app: &App, path: &[&str], flags: &[Flag], args: &[OsString]) -> Option<String> {
     let name = first_unknown(flags, args)?;
     let tables: &[&[Hint]] = match app.name.as_str() {
         CTL => &[vocabulary::CTL_FLAGS],

@@ -5,6 +5,6 @@
 //!
 //! Neither changes the meaning of a line that the Go implementation accepts.
 
-pub(crate) mod hints;
+pub mod hints;
 pub(crate) mod spelling;
 pub mod vocabulary;

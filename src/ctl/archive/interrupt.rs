@@ -20,7 +20,7 @@ tokio::task_local! {
 
 /// Runs a line until `interrupt` completes, and then returns `None`. It first waits for an
 /// `archive` command to release its lock, unless `interrupt` completes again.
-pub(crate) async fn until_interrupted<T>(
+pub async fn until_interrupted<T>(
     work: impl Future<Output = T>,
     mut interrupt: impl AsyncFnMut(),
 ) -> Option<T> {

@@ -12,7 +12,7 @@ use crate::lookup::labels;
 const MAX_NAMED: usize = 3;
 
 /// Returns the escaped lines that describe the problems of a summary.
-pub(crate) async fn lines(client: &RestClient, report: &HealthReport) -> Vec<String> {
+pub async fn lines(client: &RestClient, report: &HealthReport) -> Vec<String> {
     let headlines = &report.headlines;
     let examples = headlines
         .iter()

@@ -12,10 +12,10 @@
 pub(super) mod activity;
 pub(super) mod events;
 mod graph;
-pub(crate) mod headlines;
+pub mod headlines;
 pub(super) mod health;
 pub(super) mod mfs;
 pub(super) mod peers;
 pub(crate) mod space;
-pub(crate) mod summary;
+pub mod summary;
 pub(super) mod tokens;

@@ -163,7 +163,10 @@ async fn find_peer(
     let invalid_id = || {
         Failure::new(
             "parsing peer ID",
-            parse_peer_id(text).err().unwrap_or_default(),
+            parse_peer_id(text)
+                .err()
+                .map(|cause| cause.to_string())
+                .unwrap_or_default(),
         )
     };
     if text.is_empty() {

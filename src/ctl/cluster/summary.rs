@@ -146,10 +146,7 @@ pub(crate) async fn hint_at_unavailable_pins(request: &Request<'_>, output: &mut
 
 /// Returns the health summary's message about unavailable pins, if a status filter may have hidden
 /// them.
-pub(crate) async fn unavailable_pins_message(
-    client: &RestClient,
-    has_matches: bool,
-) -> Option<String> {
+pub async fn unavailable_pins_message(client: &RestClient, has_matches: bool) -> Option<String> {
     let health = timeout(HINT_TIMEOUT, client.health_summary())
         .await
         .ok()?

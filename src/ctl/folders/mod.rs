@@ -12,9 +12,9 @@
 pub(super) mod change;
 pub(super) mod history;
 pub(super) mod path;
-pub(crate) mod remove;
+pub mod remove;
 pub(super) mod rows;
-pub(crate) mod search;
+pub mod search;
 
 use cluster_types::{ChangedFolder, NameVersion};
 

@@ -15,7 +15,7 @@ use crate::output::{Failure, Output};
 use crate::request::Request;
 
 /// Declares the flags that `rm` has for folders.
-pub(crate) fn flags() -> Vec<Flag> {
+pub fn flags() -> Vec<Flag> {
     vec![
         Flag::bool("recursive, r", "remove a directory with all that is in it"),
         Flag::bool(
@@ -27,15 +27,15 @@ pub(crate) fn flags() -> Vec<Flag> {
 
 /// The arguments of `rm`.
 #[derive(Default)]
-pub(crate) struct Targets {
+pub struct Targets {
     /// The paths in folders.
-    pub(crate) paths: Vec<OsString>,
+    pub paths: Vec<OsString>,
     /// Everything else, which is for `pin rm`.
-    pub(crate) pins: Vec<OsString>,
+    pub pins: Vec<OsString>,
 }
 
 impl Targets {
-    pub(crate) async fn of(client: &RestClient, run: &Run) -> Result<Self, Failure> {
+    pub async fn of(client: &RestClient, run: &Run) -> Result<Self, Failure> {
         let mut targets = Self::default();
         for argument in &run.args {
             if is_in_folder(client, argument).await {

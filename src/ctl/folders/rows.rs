@@ -51,7 +51,7 @@ impl Rows {
 }
 
 fn is_hold(claim: &Claim) -> bool {
-    FolderHold::of(&claim.party).is_some() || claim.party.as_link().is_some()
+    FolderHold::of(&claim.party).is_some() || claim.party.as_share().is_some()
 }
 
 fn row_of(mut found: FilePin, claims: &[Claim], latest: &HashMap<String, Cid>) -> Option<FilePin> {

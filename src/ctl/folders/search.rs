@@ -15,7 +15,7 @@ use crate::output::{Failure, Output};
 use crate::request::Request;
 
 /// Declares the flags with which `find` looks inside directories.
-pub(crate) fn flags() -> Vec<Flag> {
+pub fn flags() -> Vec<Flag> {
     vec![
         Flag::bool(
             "inside",
@@ -26,7 +26,7 @@ pub(crate) fn flags() -> Vec<Flag> {
 }
 
 /// Returns whether `find` is to look inside directories.
-pub(crate) fn is_requested(flags: &Values) -> bool {
+pub fn is_requested(flags: &Values) -> bool {
     flags.bool("inside") || flags.is_set("in")
 }
 

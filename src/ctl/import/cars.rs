@@ -196,6 +196,7 @@ impl Index {
             linked.insert(link.cid.hash().to_bytes());
             Ok(())
         })
+        .map_err(|cause| cause.to_string())
     }
 
     /// Streams the DAG of `root`. The stream ends with an error at the first block that no file
@@ -218,7 +219,8 @@ impl Index {
                         stack.push(link.cid);
                     }
                     Ok(())
-                })?;
+                })
+                .map_err(|cause| cause.to_string())?;
                 stack[n_before..].reverse();
 
                 let section = Bytes::from([&cid.to_bytes()[..], &block[..]].concat());

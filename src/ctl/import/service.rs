@@ -434,8 +434,10 @@ impl Pager<'_, '_, '_> {
                 return Ok(());
             }
             Err(cause) => {
-                self.listing
-                    .reject(&format!("{text:?} of request {requestid}"), cause);
+                self.listing.reject(
+                    &format!("{text:?} of request {requestid}"),
+                    cause.to_string(),
+                );
                 return Ok(());
             }
         };

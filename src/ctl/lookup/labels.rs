@@ -59,7 +59,7 @@ impl Named for Why {
 
 /// Returns every name that stands for a pin: its own, its file names, and the published names that
 /// it is a version of.
-pub(crate) fn every_name(pin: &Pin, file: Option<&FileInfo>) -> Vec<String> {
+pub fn every_name(pin: &Pin, file: Option<&FileInfo>) -> Vec<String> {
     let names = file_info::all_names(pin, file)
         .into_iter()
         .map(str::to_owned);
@@ -69,7 +69,7 @@ pub(crate) fn every_name(pin: &Pin, file: Option<&FileInfo>) -> Vec<String> {
 }
 
 /// Returns a removed pin with what is known about its content.
-pub(crate) fn of_removed(record: RemovedPin) -> FilePin {
+pub fn of_removed(record: RemovedPin) -> FilePin {
     FilePin {
         pin: record.pin,
         file: record.file.unwrap_or_default(),
@@ -77,7 +77,7 @@ pub(crate) fn of_removed(record: RemovedPin) -> FilePin {
 }
 
 /// Streams the pins that match a query. A peer that knows no file names lists them without.
-pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
+pub fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
     let client = client.clone();
     let query = query.clone();
 
@@ -106,7 +106,7 @@ pub(crate) fn pins(client: &RestClient, query: &PinQuery) -> Items<FilePin> {
 }
 
 /// Returns those of `cids` that are pinned.
-pub(crate) async fn pins_of(client: &RestClient, cids: &[Cid]) -> client::Result<Vec<FilePin>> {
+pub async fn pins_of(client: &RestClient, cids: &[Cid]) -> client::Result<Vec<FilePin>> {
     let mut found = Vec::new();
     for some in cids.chunks(MAX_CIDS) {
         match client.files_of(some).try_collect::<Vec<_>>().await {
@@ -172,7 +172,7 @@ async fn fill<T: Named>(client: &RestClient, items: Vec<&mut T>) -> client::Resu
 
 /// Returns what a prompt calls each of `cids`: all names of the pin or the removed pin, or else the
 /// CID.
-pub(crate) async fn describe(
+pub async fn describe(
     client: &RestClient,
     cids: &[Cid],
     are_removed: bool,

@@ -8,9 +8,9 @@
 //! Unicode's normal forms.
 
 pub(crate) mod find;
-pub(crate) mod labels;
-pub(crate) mod names;
+pub mod labels;
+pub mod names;
 pub(crate) mod namesakes;
 pub(crate) mod ownership;
-pub(crate) mod peer_names;
+pub mod peer_names;
 pub(crate) mod spellings;

@@ -25,7 +25,7 @@ pub(super) const ERROR_CONTEXT: &str = "finding the pin";
 
 /// Why a name was not resolved to one pin.
 #[derive(Debug)]
-pub(crate) enum NameError {
+pub enum NameError {
     /// The name matches several pins. The failure says how to choose one.
     Ambiguous(Failure),
     /// The lookup failed, or the command does not accept this name.
@@ -46,7 +46,7 @@ impl From<client::Error> for NameError {
 
 /// What an argument may be besides a CID. Each kind includes abbreviated CIDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lookup {
+pub enum Lookup {
     /// Nothing else.
     Abbreviation,
     /// A published name, or else the name of a pin, or else that of a file. The user must not get
@@ -61,7 +61,7 @@ pub(crate) enum Lookup {
 impl Lookup {
     /// Returns how `text`, the argument at index `n` of a command, is looked up, or `None` if it is
     /// used as it is.
-    pub(crate) fn of(run: &Run, n: usize, text: &str) -> Option<Self> {
+    pub fn of(run: &Run, n: usize, text: &str) -> Option<Self> {
         let command = &run.path[..];
         // An expiry time removes the pin, although later.
         let sets_expiry =
@@ -82,7 +82,7 @@ impl Lookup {
 
 /// Returns the name by which the argument at index `n` gives a pin that the command removes, now or
 /// by an expiry. The other names of that pin are not meant.
-pub(crate) fn given_name(run: &Run, n: usize) -> Option<String> {
+pub fn given_name(run: &Run, n: usize) -> Option<String> {
     if let Some(name) = run.flags.given_names.get(n) {
         return name.clone();
     }
@@ -138,7 +138,7 @@ pub(crate) async fn resolve_pins(
 
 /// Returns the pin that `text` stands for, if there is one. If there are several, lists them and
 /// fails.
-pub(crate) async fn find_pin(
+pub async fn find_pin(
     client: &RestClient,
     text: &str,
     lookup: Lookup,
@@ -157,7 +157,7 @@ pub(crate) async fn find_pin(
 /// Resolves a CID or a name with an optional path. Also returns what the user called the content:
 /// the last part of the argument. A published name wins over the pins whose names begin with it and
 /// a slash.
-pub(crate) async fn content_path(
+pub async fn content_path(
     client: &RestClient,
     argument: &OsStr,
     output: &mut Output<'_>,

@@ -20,7 +20,7 @@ const LIST_FLAGS: [&str; 2] = ["allocations", "peer"];
 
 /// The reason why a peer could not be resolved.
 #[derive(Debug)]
-pub(crate) enum Unresolved {
+pub enum Unresolved {
     Name(PeerError),
     Lookup(client::Error),
 }
@@ -41,13 +41,13 @@ impl From<Unresolved> for Failure {
 
 /// Resolves the peers of one command. It fetches the names once, and only if some text is not a
 /// peer ID.
-pub(crate) struct PeerResolver<'a> {
+pub struct PeerResolver<'a> {
     client: &'a RestClient,
     names: Option<HashMap<PeerId, String>>,
 }
 
 impl<'a> PeerResolver<'a> {
-    pub(crate) fn new(client: &'a RestClient) -> Self {
+    pub fn new(client: &'a RestClient) -> Self {
         Self {
             client,
             names: None,
@@ -55,7 +55,7 @@ impl<'a> PeerResolver<'a> {
     }
 
     /// Returns the peer with this ID, abbreviated ID or name.
-    pub(crate) async fn find(&mut self, text: &str) -> Result<PeerId, Unresolved> {
+    pub async fn find(&mut self, text: &str) -> Result<PeerId, Unresolved> {
         if let Ok(peer) = parse_peer_id(text) {
             return Ok(peer);
         }
@@ -80,7 +80,7 @@ impl<'a> PeerResolver<'a> {
     /// take single peers accept names themselves, so only their abbreviations are expanded. With
     /// `is_eager`, the names in removals, drains and moves are resolved too, so that a confirmation
     /// or a dry run can show the peer.
-    pub(crate) async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
+    pub async fn resolve(&mut self, run: &Run, is_eager: bool) -> Result<Run, Unresolved> {
         let mut run = run.clone();
 
         for flag in LIST_FLAGS {
@@ -204,14 +204,14 @@ pub(crate) fn label(name: &str, id: impl Display) -> String {
 }
 
 /// Extracts the escaped peer names from ping metrics.
-pub(crate) fn ping_names(pings: &[Metric]) -> HashMap<PeerId, String> {
+pub fn ping_names(pings: &[Metric]) -> HashMap<PeerId, String> {
     names_in_pings(pings)
         .map(|(id, name)| (id, clean(&name).into_owned()))
         .collect()
 }
 
 /// Returns the escaped names of the peers whose ping metric has expired.
-pub(crate) async fn expired_names(client: &RestClient) -> HashMap<PeerId, String> {
+pub async fn expired_names(client: &RestClient) -> HashMap<PeerId, String> {
     let alerts = client.alerts().await.ok().flatten().unwrap_or_default();
     let mut metrics: Vec<Metric> = alerts.into_iter().map(|alert| alert.metric).collect();
     metrics.retain(|metric| metric.name == "ping");
@@ -220,7 +220,7 @@ pub(crate) async fn expired_names(client: &RestClient) -> HashMap<PeerId, String
 
 /// Returns the escaped names of all members, including offline ones. The result is empty for a Go
 /// peer.
-pub(crate) async fn member_names(client: &RestClient) -> HashMap<PeerId, String> {
+pub async fn member_names(client: &RestClient) -> HashMap<PeerId, String> {
     let (summary, missing) = tokio::join!(
         tokio::time::timeout(MEMBERS_TIMEOUT, client.health_summary()),
         tokio::time::timeout(MEMBERS_TIMEOUT, client.missing_peers())

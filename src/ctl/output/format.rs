@@ -52,7 +52,7 @@ pub struct Lines {
 
 impl Lines {
     /// Formats a list of responses as text.
-    pub(crate) fn of<T: Text>(responses: &[T], now: Time, is_for_person: bool) -> String {
+    pub fn of<T: Text>(responses: &[T], now: Time, is_for_person: bool) -> String {
         let mut lines = Self {
             text: String::new(),
             is_for_person,

@@ -5,7 +5,7 @@
 //! lacks show those on a terminal, through `terminal`.
 
 mod advice;
-pub(crate) mod format;
+pub mod format;
 pub(super) mod rows;
 mod terminal;
 
@@ -516,7 +516,7 @@ impl<'a> Output<'a> {
             }
             Failure::Line(failure) if failure.line.is_empty() => {}
             Failure::Line(failure) | Failure::CallAsLine(failure, _) => {
-                print_error_line(&failure.line)
+                print_error_line(&failure.line);
             }
             Failure::Call(error) => self.print_call_error(error),
             Failure::Gone => {}

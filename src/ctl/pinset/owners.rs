@@ -52,7 +52,7 @@ back the removed pins, unless garbage collection has deleted their content.
 }
 
 /// Returns the party that a user names. A bare name is that of a token.
-pub(crate) fn parse(text: &str) -> Party {
+pub fn parse(text: &str) -> Party {
     let party = Party::from(text.to_owned());
     if party.kind() == PartyKind::Other || party.id().is_empty() && party != Party::users() {
         Party::from(format!("token/{text}"))
@@ -63,7 +63,7 @@ pub(crate) fn parse(text: &str) -> Party {
 
 /// Returns the parties that need a pin, without the cluster's own. The versions of a published name
 /// are one owner, `name/NAME`.
-pub(crate) fn of(pin: &Pin) -> Vec<Party> {
+pub fn of(pin: &Pin) -> Vec<Party> {
     let mut owners = Vec::new();
     for claim in pin.claims() {
         if claim.is_given_up() || claim.party.is_internal() {

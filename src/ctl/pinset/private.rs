@@ -9,13 +9,13 @@ use cluster_types::{Cid, TrackerStatus};
 /// How long a command waits for the first block before it looks for this cause.
 pub(crate) const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 
-pub(crate) const ADVICE: &str = "This cluster is private, so it cannot fetch from the public IPFS \
+pub const ADVICE: &str = "This cluster is private, so it cannot fetch from the public IPFS \
     network. To copy public content, list its CID in a file and run \"pin import --gateway URL \
     FILE\".";
 
 /// Returns whether the cluster is private, and none of its peers has a block of a pin. It only
 /// decides about advice, so a failed request means `false`.
-pub(crate) async fn is_out_of_reach(client: &RestClient, cid: Cid) -> bool {
+pub async fn is_out_of_reach(client: &RestClient, cid: Cid) -> bool {
     if client.is_private().await != Ok(true) {
         return false;
     }

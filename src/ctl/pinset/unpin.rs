@@ -148,7 +148,7 @@ async fn closing_line(client: &RestClient, removed: &Pin) -> String {
 }
 
 /// Returns the question to ask before `pin rm` with these flags ends the pins of tokens.
-pub(crate) async fn tokens_question(
+pub async fn tokens_question(
     client: &RestClient,
     flags: &Values,
     cid: Cid,

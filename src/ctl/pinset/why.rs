@@ -66,7 +66,7 @@ pub(crate) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 }
 
 /// Gives the pin and its peers the names that people read.
-pub(crate) async fn with_labels(client: &RestClient, why: Why) -> Why {
+pub async fn with_labels(client: &RestClient, why: Why) -> Why {
     let (mut why, namesakes) = tokio::join!(labels::name(client, why), Namesakes::fetch(client));
     for peer in &mut why.peers {
         namesakes.tell_apart(&peer.peer, &mut peer.peername);
@@ -76,7 +76,7 @@ pub(crate) async fn with_labels(client: &RestClient, why: Why) -> Why {
 
 /// Requests the progress of the peers that are fetching the content. The report does without it if
 /// that fails.
-pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
+pub async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercentage> {
     if why
         .peers
         .iter()
@@ -89,11 +89,11 @@ pub(crate) async fn progress(client: &RestClient, why: &Why) -> Vec<FetchPercent
 }
 
 /// The report of the `why` command about one CID, with the settings for displaying it.
-pub(crate) struct Report {
-    pub(crate) why: Why,
-    pub(crate) progress: Vec<FetchPercentage>,
+pub struct Report {
+    pub why: Why,
+    pub progress: Vec<FetchPercentage>,
     /// The display settings, or `None` for those of a script.
-    pub(crate) view: Option<View>,
+    pub view: Option<View>,
 }
 
 impl Text for Report {
@@ -131,12 +131,12 @@ impl Serialize for Report {
 }
 
 /// Renders the report at the width of the terminal.
-pub(crate) fn page(why: &Why, progress: &[FetchPercentage], view: &View) -> String {
+pub fn page(why: &Why, progress: &[FetchPercentage], view: &View) -> String {
     lines(why, progress, view, view.width.unwrap_or(PLAIN_WIDTH))
 }
 
 /// Renders the report, wrapped at `width` columns.
-pub(crate) fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width: usize) -> String {
+pub fn lines(why: &Why, progress: &[FetchPercentage], view: &View, width: usize) -> String {
     let mut names = HashMap::clone(&view.names);
     let named = why.peers.iter().filter(|peer| !peer.peername.is_empty());
     names.extend(named.map(|peer| (peer.peer, peer.peername.clone())));

@@ -6,7 +6,7 @@ use ratatui::style::Style;
 
 /// The category that determines the colour of a piece of text, such as good, waiting or bad.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tone {
+pub enum Tone {
     Plain,
     Good,
     Waiting,
@@ -16,7 +16,7 @@ pub(crate) enum Tone {
 
 impl Tone {
     /// Returns the colour in which a pin status is displayed.
-    pub(crate) fn of(status: TrackerStatus) -> Self {
+    pub fn of(status: TrackerStatus) -> Self {
         let is = |other: TrackerStatus| status.0 & other.0 != 0;
         if is(TrackerStatus::ERROR) || is(TrackerStatus::UNEXPECTEDLY_UNPINNED) {
             Self::Bad
@@ -32,7 +32,7 @@ impl Tone {
     }
 
     /// Returns `text` wrapped in this colour's escape codes, or unchanged if `colour` is `false`.
-    pub(crate) fn paint(self, text: &str, colour: bool) -> String {
+    pub fn paint(self, text: &str, colour: bool) -> String {
         let colour = match self {
             _ if !colour => return text.to_owned(),
             Self::Plain => return text.to_owned(),
@@ -45,7 +45,7 @@ impl Tone {
     }
 
     /// Returns the style of this tone on the dashboard, or the plain style if `colour` is `false`.
-    pub(crate) fn style(self, colour: bool) -> Style {
+    pub fn style(self, colour: bool) -> Style {
         use ratatui::style::Color::{DarkGray, Green, Red, Yellow};
 
         let style = Style::default();

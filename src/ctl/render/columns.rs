@@ -5,9 +5,9 @@ use crate::render::view::excerpt;
 
 /// Like [`Rows`], but with columns that are chosen at run time.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Selection {
-    pub(crate) columns: Vec<&'static str>,
-    pub(crate) rows: Vec<Vec<Cell>>,
+pub struct Selection {
+    pub columns: Vec<&'static str>,
+    pub rows: Vec<Vec<Cell>>,
     pub(crate) n_shared: usize,
 }
 
@@ -23,7 +23,7 @@ impl From<Rows> for Selection {
 
 /// Returns the index of a column. `created` and `status`, the field names of conditions, are
 /// aliases for the columns `added` and `state`.
-pub(crate) fn position(columns: &[&str], name: &str) -> Option<usize> {
+pub fn position(columns: &[&str], name: &str) -> Option<usize> {
     let name = name.to_ascii_lowercase();
     let alias = match name.as_str() {
         "created" => "added",
@@ -36,7 +36,7 @@ pub(crate) fn position(columns: &[&str], name: &str) -> Option<usize> {
 }
 
 /// Keeps the named columns of an output item, or all of them if `names` is empty.
-pub(crate) fn select(rows: Option<Rows>, names: &[String]) -> Result<Option<Selection>, String> {
+pub fn select(rows: Option<Rows>, names: &[String]) -> Result<Option<Selection>, String> {
     if names.is_empty() {
         return Ok(rows.map(Selection::from));
     }

@@ -8,7 +8,7 @@ const FORMULA_SIGNS: [char; 8] = ['=', '@', '+', '-', '＝', '＠', '＋', '－'
 const OTHER_SEPARATORS: [char; 4] = [';', '\t', '\r', '\n'];
 
 /// Returns a CSV record without its line end.
-pub(crate) fn record(cells: &[String]) -> String {
+pub fn record(cells: &[String]) -> String {
     let fields: Vec<String> = cells.iter().map(|cell| field(cell)).collect();
     let line = fields.join(",");
 
@@ -22,7 +22,7 @@ pub(crate) fn record(cells: &[String]) -> String {
 
 /// Returns a CSV field, with an apostrophe before each part that a spreadsheet could evaluate, and
 /// quoted if necessary.
-pub(crate) fn field(raw: &str) -> String {
+pub fn field(raw: &str) -> String {
     if raw.starts_with('-') && raw.parse::<f64>().is_ok() {
         return raw.to_owned();
     }

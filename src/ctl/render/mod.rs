@@ -1,7 +1,7 @@
 //! Renders output items for display. Both ctl and the shell use these modules.
 
-pub(crate) mod colour;
-pub(crate) mod columns;
-pub(crate) mod csv;
-pub(crate) mod table;
-pub(crate) mod view;
+pub mod colour;
+pub mod columns;
+pub mod csv;
+pub mod table;
+pub mod view;

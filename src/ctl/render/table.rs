@@ -25,7 +25,7 @@ const MIN_TEXT_WIDTH: usize = 8;
 
 /// A table that is rendered incrementally.
 #[derive(Default)]
-pub(crate) struct Table {
+pub struct Table {
     columns: Vec<&'static str>,
     /// Rows buffered until the column widths are known. `None` marks a cell that is left blank
     /// because it repeats the cell above.
@@ -35,7 +35,7 @@ pub(crate) struct Table {
 
 impl Table {
     /// Adds the rows of one output item, and appends the lines that are ready to `out`.
-    pub(crate) fn take(&mut self, rows: impl Into<Selection>, view: &View, out: &mut String) {
+    pub fn take(&mut self, rows: impl Into<Selection>, view: &View, out: &mut String) {
         self.add(rows.into(), view, out);
         if self.buffered.len() >= N_MEASURED {
             self.flush(view, out);
@@ -78,7 +78,7 @@ impl Table {
     }
 
     /// Computes the column widths from the buffered rows and renders those rows.
-    pub(crate) fn flush(&mut self, view: &View, out: &mut String) {
+    pub fn flush(&mut self, view: &View, out: &mut String) {
         if self.buffered.is_empty() {
             return;
         }
@@ -205,7 +205,7 @@ fn shrink(widths: &mut [usize], min_widths: &[usize], is_id: &[bool], max_width:
 }
 
 /// Word-wraps text to `max` columns, putting `indent` before every line except the first.
-pub(crate) fn wrap(text: &str, max: usize, indent: &str, out: &mut String) {
+pub fn wrap(text: &str, max: usize, indent: &str, out: &mut String) {
     let mut used = 0;
     for word in text.split_inclusive(' ') {
         let n = width(word.trim_end());

@@ -25,27 +25,27 @@ const DEFAULT_COLUMNS: usize = 80;
 const COLUMNS: std::ops::RangeInclusive<usize> = 20..=1000;
 
 /// Peer names by peer ID.
-pub(crate) type Names = Arc<HashMap<PeerId, String>>;
+pub type Names = Arc<HashMap<PeerId, String>>;
 
 /// Settings that determine how values are displayed.
 #[derive(Debug, Clone)]
-pub(crate) struct View {
+pub struct View {
     /// The terminal width, or `None` for a file or program, in which case nothing is shortened.
-    pub(crate) width: Option<usize>,
+    pub width: Option<usize>,
     /// Whether statuses are coloured.
-    pub(crate) colour: bool,
+    pub colour: bool,
     /// Whether times are displayed as dates instead of relative to now.
-    pub(crate) absolute: bool,
+    pub absolute: bool,
     /// Whether advice may use the shell's variable `$_`.
-    pub(crate) has_variables: bool,
+    pub has_variables: bool,
     /// The names by which peers are displayed.
-    pub(crate) names: Names,
+    pub names: Names,
     /// The time from which relative times are computed.
-    pub(crate) now: Time,
+    pub now: Time,
 }
 
 /// Returns the width of the terminal.
-pub(crate) fn terminal_columns() -> usize {
+pub fn terminal_columns() -> usize {
     match crossterm::terminal::size() {
         Ok((columns @ 1.., _)) => usize::from(columns).clamp(*COLUMNS.start(), *COLUMNS.end()),
         _ => DEFAULT_COLUMNS,
@@ -62,7 +62,7 @@ pub(crate) fn size(n_bytes: u64, is_for_person: bool) -> String {
 }
 
 /// Escapes text and truncates it to `max` columns, for quoting in an error message.
-pub(crate) fn excerpt(text: &str, max: usize) -> String {
+pub fn excerpt(text: &str, max: usize) -> String {
     // Cut the text before escaping it, so that the cost does not depend on the input's length.
     let end = text
         .char_indices()
@@ -72,12 +72,12 @@ pub(crate) fn excerpt(text: &str, max: usize) -> String {
 }
 
 /// Returns the display width of text in terminal columns.
-pub(crate) fn width(text: &str) -> usize {
+pub fn width(text: &str) -> usize {
     text.width()
 }
 
 /// Truncates text to `max` columns, ending it with `…` if anything was removed.
-pub(crate) fn truncate(text: &str, max: usize) -> String {
+pub fn truncate(text: &str, max: usize) -> String {
     if width(text) <= max {
         return text.to_owned();
     }
@@ -99,7 +99,7 @@ pub(crate) fn truncate(text: &str, max: usize) -> String {
 }
 
 /// Shortens an ID by replacing its middle with `…`, because users compare IDs by their ends.
-pub(crate) fn truncate_middle(text: &str, max: usize) -> String {
+pub fn truncate_middle(text: &str, max: usize) -> String {
     let n = text.chars().count();
     if n <= max || max < 5 {
         return truncate(text, max);
@@ -113,7 +113,7 @@ pub(crate) fn truncate_middle(text: &str, max: usize) -> String {
 }
 
 /// Formats a time relative to `now`, for example `3 m ago` or `in 2 h`.
-pub(crate) fn relative(now: Time, then: Time) -> String {
+pub fn relative(now: Time, then: Time) -> String {
     let seconds = now.unix().saturating_sub(then.unix());
     let text = format_duration(seconds.unsigned_abs());
     match seconds {
@@ -134,7 +134,7 @@ pub(crate) fn date(time: Time) -> String {
 
 impl View {
     /// Returns whether the output goes to a terminal.
-    pub(crate) fn is_terminal(&self) -> bool {
+    pub fn is_terminal(&self) -> bool {
         self.width.is_some()
     }
 
@@ -152,7 +152,7 @@ impl View {
     }
 
     /// Formats a peer by its name, or by its ID if the name is unknown.
-    pub(crate) fn peer(&self, peer: &PeerId) -> String {
+    pub fn peer(&self, peer: &PeerId) -> String {
         match self.names.get(peer) {
             Some(name) => clean(name).into_owned(),
             None if self.is_terminal() => truncate_middle(&peer.to_string(), 13),
@@ -161,7 +161,7 @@ impl View {
     }
 
     /// Formats a cell as escaped text, without fitting it to a column.
-    pub(crate) fn cell(&self, cell: &Cell) -> String {
+    pub fn cell(&self, cell: &Cell) -> String {
         match cell {
             Cell::Text(text) => clean(text).into_owned(),
             Cell::Peer(peer) => self.peer(peer),

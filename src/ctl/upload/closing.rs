@@ -3,7 +3,7 @@
 use args::exit;
 use cluster_api::Code;
 use cluster_client::{self as client, RestClient};
-use cluster_types::api::space::{MAKE_ROOM, is_no_space};
+use cluster_types::api::space::MAKE_ROOM;
 use cluster_types::go::size;
 use cluster_types::text::counted;
 use cluster_types::{Cid, TrackerStatus};
@@ -54,7 +54,7 @@ pub(super) fn explain_failure(error: client::Error) -> Failure {
 
 /// Gives a lack of space the remedy for a folder, whose history keeps what `rm` removes.
 pub(super) fn explain_failure_in_folder(error: client::Error) -> Failure {
-    if is_no_space(&error.message) {
+    if error.is(Code::NoSpace) || error.is(Code::Full) {
         let cause = "no space left for the whole upload. Remove files with \"rm --all-versions\" \
                      and run \"gc\", or raise the limit with \"up --storage\".";
         return Failure::Line(exit::Failure::new("storing", cause).with_code(2));

@@ -661,13 +661,13 @@ fn decompress(
             return Ok::<_, String>(None);
         };
         loop {
-            let chunk = inflate.decode()?;
+            let chunk = inflate.decode().map_err(|cause| cause.to_string())?;
             if !chunk.is_empty() {
                 return Ok(Some((chunk, Some((body, inflate)))));
             }
 
             let Some(compressed) = body.next().await else {
-                let rest = inflate.finish()?;
+                let rest = inflate.finish().map_err(|cause| cause.to_string())?;
                 return Ok((!rest.is_empty()).then_some((rest, None)));
             };
             inflate.feed(compressed?);
