@@ -148,11 +148,7 @@ async fn closing_line(client: &RestClient, removed: &Pin) -> String {
 }
 
 /// Returns the question to ask before `pin rm` with these flags ends the pins of tokens.
-pub async fn tokens_question(
-    client: &RestClient,
-    flags: &Values,
-    cid: Cid,
-) -> Option<String> {
+pub async fn tokens_question(client: &RestClient, flags: &Values, cid: Cid) -> Option<String> {
     // If the pin cannot be read, the removal reports the peer's error.
     let claims = client.allocation(cid).await.ok()?.claims();
     let is_takedown = flags.bool("everyone");
