@@ -32,6 +32,8 @@ pub(crate) struct Handles {
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) network: SharedNetwork,
     pub(super) rpc: rpc::Client,
+    /// Takes the handlers of the calls that a component serves.
+    pub(super) calls: rpc::Registry,
     pub(super) ipfs: kubo::Client,
     pub(super) hooks: WeakHooks,
     pub(super) tracker: Tracker,

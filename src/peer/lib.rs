@@ -11,7 +11,7 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
-//! | `rpc_handler` | The calls of other peers. |
+//! | `rpc_handler` | Go's calls between peers. Each call of ours is in the component that serves it. |
 //! | `caller`, `quotas` | On whose behalf a request is made, and the limits of guests. |
 //! | `writes` | The one path by which a request changes a pin. |
 //! | `acknowledgement` | The wait for a second machine before the response to a write. |
@@ -46,31 +46,31 @@
 //!   stopped.
 //! - Error messages that a client can see match those of the Go implementation.
 
-mod acknowledgement;
+pub mod acknowledgement;
 mod archive;
 mod caller;
 mod feed;
 mod file_info;
 mod handles;
-mod health;
+pub mod health;
 mod hooks;
 pub mod informer;
-mod ipfs;
-mod jobs;
+pub mod ipfs;
+pub mod jobs;
 mod lifecycle;
-mod membership;
+pub mod membership;
 pub mod memory;
-mod pins;
-mod quotas;
+pub mod pins;
+pub mod quotas;
 mod readiness;
 mod reports;
 mod rpc_handler;
-mod storage_probe;
+pub mod storage_probe;
 pub mod tokens;
 mod transfers;
-mod uploads;
+pub mod uploads;
 mod wiring;
-mod writes;
+pub mod writes;
 
 use std::sync::Arc;
 
@@ -80,7 +80,6 @@ use cluster_config as config;
 use cluster_types::{Alert, Multiaddr, PeerId, Privacy};
 use members::Contacts;
 use net::monitor::Monitor;
-use net::rpc::RpcStream;
 use net::{SharedNetwork, rpc};
 use parking_lot::Mutex;
 use state::consensus::{Consensus, PinsetEvent};
@@ -167,7 +166,7 @@ pub struct PeerArgs<S> {
     pub calls: mpsc::Receiver<(PeerId, S)>,
     /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that
     /// are never served.
-    pub closed: &'static [rpc::Call],
+    pub closed: rpc::Closed,
     /// The task group in which the peer's background tasks run.
     pub tasks: Tasks,
 }

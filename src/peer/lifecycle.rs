@@ -48,7 +48,7 @@ This might be due to one or several causes:
 ";
 
 /// Tracks the startup stage of the peer and the reason for which it must stop.
-pub(super) struct Lifecycle {
+pub struct Lifecycle {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -96,12 +96,12 @@ impl Lifecycle {
     }
 
     /// Returns a channel that reports changes of the peer's startup stage.
-    pub(super) fn stage(&self) -> watch::Receiver<Stage> {
+    pub fn stage(&self) -> watch::Receiver<Stage> {
         self.stage.subscribe()
     }
 
     /// Returns a receiver of the reason for which the peer must stop.
-    pub(super) fn end(&self) -> watch::Receiver<Option<End>> {
+    pub fn end(&self) -> watch::Receiver<Option<End>> {
         self.end.subscribe()
     }
 

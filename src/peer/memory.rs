@@ -70,7 +70,7 @@ pub(crate) async fn hold_large_pin(n_excess_bytes: usize) {
 }
 
 /// Delays each large pin of a list until there is memory for it.
-pub(crate) fn charging_large_pins<T: Send + 'static>(
+pub fn charging_large_pins<T: Send + 'static>(
     items: Items<T>,
     excess_bytes: fn(&T) -> usize,
 ) -> Items<T> {

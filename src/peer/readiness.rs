@@ -52,7 +52,7 @@ struct Check {
 
 /// Decides whether the peer is ready. A follower is ready if it can serve reads, although it
 /// refuses all writes.
-pub(super) struct Readiness {
+pub struct Readiness {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     tracker: Tracker,
@@ -107,7 +107,7 @@ impl Readiness {
 
     /// Returns the reason why the peer is not ready, if there is one. Takes at most
     /// [`CHECK_TIMEOUT`].
-    pub(super) async fn probe(self: &Arc<Self>) -> Verdict {
+    pub async fn probe(self: &Arc<Self>) -> Verdict {
         self.check_startup()?;
         if self.tracker.storage_fault().is_some() {
             return Err(DISK_FAILED);

@@ -44,7 +44,7 @@ const RECONNECT_UNREADABLE_EVERY: Duration = Duration::from_secs(2);
 const RECONNECT_EVERY: Duration = Duration::from_secs(10);
 
 /// Probes the disks of the embedded IPFS node, with blocking I/O. The error names a disk.
-pub(crate) type NodeProbe = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub type NodeProbe = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// A disk, or a set of disks, without which the peer cannot store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ enum Target {
 }
 
 /// Runs the probes, and announces their result.
-pub(super) struct StorageProbe {
+pub struct StorageProbe {
     ping_every: Duration,
     db: Arc<dyn Storage>,
     ipfs: kubo::Client,

@@ -18,7 +18,7 @@ const MAX_LISTS: u64 = 48;
 
 /// What a stream to another peer does for a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Transfer {
+pub enum Transfer {
     /// It carries the blocks of an upload.
     Upload,
     /// It carries the long output of a command on the other peer's daemon.
@@ -41,7 +41,7 @@ impl Transfer {
 }
 
 /// The pools of streams to other peers.
-pub(crate) struct Transfers {
+pub struct Transfers {
     lists: Pool,
     /// The pools of the members that clients have used. The lock is never held across an await.
     pools: Mutex<BTreeMap<(PeerId, Transfer), Pool>>,
@@ -56,7 +56,7 @@ impl Transfers {
     }
 
     /// Waits until a stream to `peer` may be opened.
-    pub(crate) async fn take(&self, peer: PeerId, transfer: Transfer) -> Share {
+    pub async fn take(&self, peer: PeerId, transfer: Transfer) -> Share {
         let pool = self
             .pools
             .lock()
@@ -67,7 +67,7 @@ impl Transfers {
     }
 
     /// Builds a list once it may open a stream to every member.
-    pub(crate) fn list<T: Send + 'static>(
+    pub fn list<T: Send + 'static>(
         &self,
         make: impl FnOnce() -> Items<T> + Send + 'static,
     ) -> Items<T> {

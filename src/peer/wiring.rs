@@ -12,6 +12,8 @@ use net::rpc::RpcStream;
 use net::{SharedNetwork, rpc};
 use placement::{Placement, PlacementArgs};
 use state::consensus::Consensus;
+use tokio::sync::Notify;
+use tracker::Tracker;
 
 use super::archive::Archives;
 use super::feed::Feed;
@@ -71,6 +73,11 @@ pub struct Peer {
     pub consensus: Arc<dyn Consensus>,
     pub db: Arc<dyn store::Storage>,
     pub network: SharedNetwork,
+    /// Takes the handlers of calls, until the file layer is built.
+    pub calls: rpc::Registry,
+    pub tracker: Tracker,
+    /// Has the local daemon connected to the members' daemons now.
+    pub connect_daemons: Arc<Notify>,
     pub monitor: Monitor,
     pub placement: Placement,
     pub sync: Arc<PinsetSync>,
@@ -147,6 +154,7 @@ impl Peer {
         args.ipfs.identify_as(peer);
         let feed = Feed::start(args.db.clone(), &args.tasks);
         let rpc = rpc::Client::on(args.network.clone());
+        let calls = rpc::Registry::default();
         let events = feed.clone();
         let scratch = args.db.scratch_directory().to_owned();
 
@@ -166,6 +174,7 @@ impl Peer {
             Arc::clone(&args.consensus),
             Arc::clone(&args.network),
             args.db.clone(),
+            &calls,
         );
 
         let placement = Placement::new(PlacementArgs {
@@ -177,6 +186,7 @@ impl Peer {
             monitor: args.monitor.clone(),
             network: args.network.clone(),
             rpc: rpc.clone(),
+            calls: calls.clone(),
             sync: Arc::clone(&sync),
             ipfs: args.ipfs.clone(),
             tracker: args.tracker.clone(),
@@ -202,6 +212,7 @@ impl Peer {
             consensus: args.consensus,
             network: args.network,
             rpc,
+            calls: calls.clone(),
             hooks,
             ipfs: args.ipfs,
             tracker: args.tracker,
@@ -342,26 +353,17 @@ impl Peer {
 
         let rpc_handler = RpcHandler {
             closed: args.closed,
+            routes: Arc::default(),
             foreign: handles.network.foreign_peers().clone(),
-            config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
-            sync: Arc::clone(&handles.sync),
             tasks: handles.tasks.clone(),
-            writer: Arc::clone(&writer),
-            daemons: Arc::clone(&daemons),
-            file_exchange,
-            archives: Arc::clone(&archives),
-            fetcher: Arc::clone(&fetcher),
             statuses: Arc::clone(&statuses),
-            orphans: Arc::clone(&orphans),
             repos: Arc::clone(&repos),
             directory: Arc::clone(&directory),
             removal: Arc::clone(&removal),
-            diagnostics: Arc::clone(&diagnostics),
-            health: Arc::clone(&health),
         };
 
         handles
@@ -381,7 +383,11 @@ impl Peer {
             lifecycle.spawn_ready();
             readiness.spawn_initial_sync();
 
-            let server = rpc::Server::new(Arc::new(rpc_handler));
+            // The file layer has added its handlers by now.
+            let server = rpc::Server::new(Arc::new(RpcHandler {
+                routes: Arc::new(calls.finish()),
+                ..rpc_handler
+            }));
             tasks.spawn("calls of peers", server.run(args.calls, tasks.token()));
         };
 
@@ -391,6 +397,9 @@ impl Peer {
             consensus: handles.consensus,
             db: args.db,
             network: handles.network,
+            calls: handles.calls,
+            tracker: handles.tracker,
+            connect_daemons: handles.connect_daemons,
             monitor: handles.monitor,
             placement: handles.placement,
             sync: handles.sync,

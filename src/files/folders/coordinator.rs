@@ -3,14 +3,17 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::{Code, Error, Result};
 use cluster_types::go::json;
 use cluster_types::{NameVersion, PeerId, VersionState};
 use folders::{Applied, Request};
-use net::rpc::Call;
+use http::StatusCode;
+use net::rpc::{self, Encoding, Method};
 use placement::n_closer;
 use serde::{Deserialize, Serialize};
 use tracing::debug;
+use wire::daemon::encode_bytes;
+use wire::encoding::decode_json;
 
 use super::host::ClusterHost;
 use super::queue::Queue;
@@ -20,6 +23,17 @@ use super::queue::Queue;
 struct Forwarded {
     name: String,
     request: Request,
+}
+
+impl rpc::Request for Forwarded {
+    type Reply = Reply;
+    const METHOD: Method = peer::writes::EDIT.variant();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| encode_bytes(&json::to_vec(request)),
+        read: |data| Ok(decode_json(data).ok()),
+        write_reply: |reply| encode_bytes(&json::to_vec(&reply)),
+        read_reply: |_, data, _| decode_json(data),
+    };
 }
 
 #[derive(Serialize, Deserialize)]
@@ -114,13 +128,11 @@ impl Coordinators {
 
         // A request that a failed coordinator has applied is recognised by its ID.
         for peer in self.closer_to(name, &self.candidates()) {
-            match self.forward(peer, &forwarded).await {
+            let reply = self.host.members.send(peer, &forwarded, None).await;
+            match reply.unwrap_or_else(|cause| Reply::Failed(cause.to_string())) {
                 Reply::Applied(outcome) => return Ok(*outcome),
-                Reply::Refused(message) => return Err(Error::bad_request(message)),
-                Reply::Absent(message) => {
-                    let kind = ErrorKind::NotFound;
-                    return Err(Error { kind, message });
-                }
+                Reply::Refused(message) => return Err(refusal(StatusCode::BAD_REQUEST, message)),
+                Reply::Absent(message) => return Err(refusal(StatusCode::NOT_FOUND, message)),
                 Reply::Failed(cause) => {
                     debug!(target: "cluster", "{peer} does not coordinate a change of {name}: {cause}");
                 }
@@ -129,32 +141,25 @@ impl Coordinators {
         Outcome::of(&self.queue.apply(name, forwarded.request).await?)
     }
 
-    async fn forward(&self, peer: PeerId, forwarded: &Forwarded) -> Reply {
-        let argument = wire::daemon::encode_bytes(&json::to_vec(forwarded));
-        let reply = match self
-            .host
-            .members
-            .request(peer, Call::Edit, &argument, None)
-            .await
-        {
-            Ok(reply) => wire::daemon::decode_bytes(&reply).unwrap_or_default(),
-            Err(cause) => return Reply::Failed(cause.to_string()),
-        };
-        serde_json::from_slice(&reply).unwrap_or_else(|cause| Reply::Failed(cause.to_string()))
+    /// Applies the requests of other peers from now on.
+    pub(super) fn serve(&self, calls: &rpc::Registry) {
+        calls.serve(
+            &self.queue,
+            |queue, Forwarded { name, request }| async move {
+                let applied = queue.apply(&name, request).await;
+                Ok(match applied.and_then(|applied| Outcome::of(&applied)) {
+                    Ok(outcome) => Reply::Applied(Box::new(outcome)),
+                    Err(cause) if cause.is_bad_request() => Reply::Refused(cause.message),
+                    Err(cause) if cause.is_not_found() => Reply::Absent(cause.message),
+                    Err(cause) => Reply::Failed(cause.message),
+                })
+            },
+        );
     }
+}
 
-    /// Applies a request of another peer. Returns `None` if the argument is the edit of a pin.
-    pub(crate) async fn serve(&self, argument: &[u8]) -> Option<Vec<u8>> {
-        let text = wire::daemon::decode_bytes(argument).ok()?;
-        let Forwarded { name, request } = serde_json::from_slice(&text).ok()?;
-
-        let applied = self.queue.apply(&name, request).await;
-        let reply = match applied.and_then(|applied| Outcome::of(&applied)) {
-            Ok(outcome) => Reply::Applied(Box::new(outcome)),
-            Err(cause) if cause.is_bad_request() => Reply::Refused(cause.message),
-            Err(cause) if cause.is_not_found() => Reply::Absent(cause.message),
-            Err(cause) => Reply::Failed(cause.message),
-        };
-        Some(wire::daemon::encode_bytes(&json::to_vec(&reply)))
-    }
+/// Restores the code of a coordinator's refusal, such as that of a full quota. The reply has only
+/// its text.
+fn refusal(status: StatusCode, message: String) -> Error {
+    Error::new(Code::of_text(status, &message), message)
 }

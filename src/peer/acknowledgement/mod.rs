@@ -33,7 +33,6 @@ use tokio::time::timeout_at;
 
 use self::content::ContentWatch;
 use self::record::RecordSender;
-pub(super) use self::record::serve_merge;
 use crate::file_info::Exchange;
 use crate::handles::Handles;
 use crate::ipfs::daemons::Daemons;
@@ -45,28 +44,28 @@ use crate::pins::allocate::PinAllocator;
 const LAG_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A committed write of one pin.
-pub(crate) struct Write<'a> {
-    pub(crate) cid: Cid,
+pub struct Write<'a> {
+    pub cid: Cid,
     /// Whether the request has also stored the pin's file names.
-    pub(crate) has_file_names: bool,
+    pub has_file_names: bool,
     /// The content that the request has brought or fetched.
-    pub(crate) content: Option<Content<'a>>,
+    pub content: Option<Content<'a>>,
 }
 
 /// The content of a pin, and the peers whose daemons are known to keep it.
-pub(crate) struct Content<'a> {
-    pub(crate) pin: &'a Pin,
-    pub(crate) holders: Vec<PeerId>,
+pub struct Content<'a> {
+    pub pin: &'a Pin,
+    pub holders: Vec<PeerId>,
     /// The peers that have taken all blocks of the request, with or without a receipt.
-    pub(crate) receivers: Vec<PeerId>,
+    pub receivers: Vec<PeerId>,
     /// The root of an earlier version, whose blocks the request has not brought.
-    pub(crate) earlier: Option<Cid>,
-    pub(crate) brought: Brought,
+    pub earlier: Option<Cid>,
+    pub brought: Brought,
 }
 
 /// What a request can have brought of its DAG.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Brought {
+pub enum Brought {
     /// Any block, even the content of another pin.
     AnyBlock,
     /// Only new blocks. It merely links to the content of other pins.
@@ -75,7 +74,7 @@ pub(crate) enum Brought {
 
 impl<'a> Content<'a> {
     /// Describes a pin whose earlier version is the one that it updates.
-    pub(crate) const fn new(pin: &'a Pin, holders: Vec<PeerId>, brought: Brought) -> Self {
+    pub const fn new(pin: &'a Pin, holders: Vec<PeerId>, brought: Brought) -> Self {
         Self {
             pin,
             holders,
@@ -88,7 +87,7 @@ impl<'a> Content<'a> {
 
 impl Write<'_> {
     /// Describes a write that has changed only the record of a pin.
-    pub(crate) const fn of_record(cid: Cid) -> Self {
+    pub const fn of_record(cid: Cid) -> Self {
         Self {
             cid,
             has_file_names: false,
@@ -98,7 +97,7 @@ impl Write<'_> {
 }
 
 /// Decides when a write may be acknowledged.
-pub(crate) struct Acknowledger {
+pub struct Acknowledger {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     placement: Placement,
@@ -126,17 +125,17 @@ impl Acknowledger {
     }
 
     /// Turns on the wait for a second machine.
-    pub(crate) fn require_second_machine(&self) {
+    pub fn require_second_machine(&self) {
         self.waits_for_second_machine.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether the wait for a second machine is turned on.
-    pub(crate) fn requires_second_machine(&self) -> bool {
+    pub fn requires_second_machine(&self) -> bool {
         self.waits_for_second_machine.load(Ordering::Relaxed)
     }
 
     /// Waits until a second machine has the record of a pin or of its removal.
-    pub(crate) async fn wait_for_record(&self, cid: Cid, notice: &Notice) -> Result<()> {
+    pub async fn wait_for_record(&self, cid: Cid, notice: &Notice) -> Result<()> {
         self.wait(Write::of_record(cid), notice).await
     }
 
@@ -159,7 +158,7 @@ impl Acknowledger {
 
     /// Waits until a second machine has a write. Sets `notice` if none confirms it, and fails if the
     /// timeout of the request comes first.
-    pub(crate) async fn wait(&self, write: Write<'_>, notice: &Notice) -> Result<()> {
+    pub async fn wait(&self, write: Write<'_>, notice: &Notice) -> Result<()> {
         if !self.requires_second_machine() {
             return Ok(());
         }
@@ -178,12 +177,12 @@ impl Acknowledger {
     }
 
     /// Waits for a second machine, if there is one. Returns whether the write needs no warning.
-    pub(crate) async fn confirm(&self, write: Write<'_>) -> bool {
+    pub async fn confirm(&self, write: Write<'_>) -> bool {
         !self.has_other_member().await || self.is_confirmed(write).await
     }
 
     /// Reports a write that this peer cannot have confirmed.
-    pub(crate) fn report_unconfirmed(&self, notice: &Notice) {
+    pub fn report_unconfirmed(&self, notice: &Notice) {
         if self.requires_second_machine() {
             notice.set();
         }
@@ -191,7 +190,7 @@ impl Acknowledger {
 
     /// Waits for the first replica of an upload whose blocks no peer is known to protect, and
     /// returns its holders. Go peers do not protect blocks from garbage collection.
-    pub(crate) async fn wait_for_first_replica(&self, pin: &Pin) -> Result<Vec<PeerId>> {
+    pub async fn wait_for_first_replica(&self, pin: &Pin) -> Result<Vec<PeerId>> {
         if let Some(holder) = Box::pin(self.content.first_holder(pin)).await {
             return Ok(vec![holder]);
         }
@@ -204,7 +203,7 @@ impl Acknowledger {
     }
 
     /// Returns whether the cluster has a second machine, however long that has been silent.
-    pub(crate) async fn has_other_member(&self) -> bool {
+    pub async fn has_other_member(&self) -> bool {
         let membership = self.placement.membership();
         let is_other = |peer: &PeerId| *peer != self.peer && self.consensus.is_trusted(peer);
         if membership.listed().iter().any(is_other) {

@@ -170,7 +170,11 @@ fn links_of(block: &Block) -> Result<Vec<PbLink>> {
         match &link.long_cid {
             None => links.push(link),
             Some(_) if link.cid.codec() == ipld::RAW => {}
-            Some(_) => return Err("it has a large inline block, which may have links".to_owned()),
+            Some(_) => {
+                return Err(ipld::Error::Invalid(
+                    "it has a large inline block, which may have links",
+                ));
+            }
         }
         Ok(())
     });

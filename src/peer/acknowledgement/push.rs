@@ -18,7 +18,6 @@ use tracing::debug;
 
 use super::new_blocks::NewBlocks;
 use crate::handles::Handles;
-use crate::ipfs::daemons::peer_error;
 use crate::transfers::{Transfer, Transfers};
 use crate::uploads::received::store_blocks;
 
@@ -75,12 +74,12 @@ impl BlockPusher {
 
     async fn send(&self, peer: PeerId, blocks: NewBlocks) -> Result<Pushed> {
         let checked = self.placement.privacy().check_destination(peer).await;
-        checked.map_err(peer_error)?;
+        checked.map_err(Error::internal)?;
         let _slot = self.transfers.take(peer, Transfer::Upload).await;
 
         let (mut queue, encoded) = mpsc::channel(1);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, encoded.boxed());
-        let mut receipt = pin!(replies.try_next().map_err(peer_error));
+        let mut receipt = pin!(replies.try_next().map_err(Error::internal));
         tokio::select! {
             biased;
             early = &mut receipt => return early.map(|_| Pushed::Failed),

@@ -12,7 +12,7 @@ use cluster_types::backoff::Policy;
 use cluster_types::{Cid, PeerId, TrackerStatus};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use net::rpc::{self, Call, Failure, Outcome};
+use net::rpc::{self, Encoding, Failure, Method};
 use parking_lot::Mutex;
 use placement::Placement;
 use state::consensus::Consensus;
@@ -26,6 +26,7 @@ use wire::merge::{self, MergeRequest};
 use super::LAG_TIMEOUT;
 use crate::file_info::Exchange;
 use crate::handles::Handles;
+use crate::health::reports::GetReport;
 use crate::membership::members::MemberClient;
 
 /// How long one attempt waits for a confirmation.
@@ -91,6 +92,9 @@ impl RecordSender {
         members: &Arc<MemberClient>,
         file_names: &Arc<Exchange>,
     ) -> Self {
+        let served_by = (Arc::clone(&handles.consensus), handles.tracker.clone());
+        handles.calls.serve(&served_by, serve_merge);
+
         let (queue, waiters) = mpsc::channel(MAX_RECORDS);
         let worker = Worker {
             peer: handles.peer,
@@ -268,17 +272,14 @@ impl Worker {
     /// Has a member merge some heads. Returns `false` if it lacks the call, like a Go peer that has
     /// not identified itself yet.
     async fn request_merge(&self, peer: PeerId, heads: &[Cid]) -> Result<bool, rpc::Error> {
-        let argument = merge::encode_request(&MergeRequest {
+        let request = Merge(MergeRequest {
             source: self.peer,
             heads: heads.to_vec(),
         });
-        let called = self
-            .members
-            .request(peer, Call::Health, &argument, Some(CALL_TIMEOUT));
 
-        match called.await {
-            Ok(reply) if merge::is_confirmation(&reply)? => Ok(true),
-            Ok(_) => Err(rpc::Error::Method(
+        match self.members.send(peer, &request, Some(CALL_TIMEOUT)).await {
+            Ok(true) => Ok(true),
+            Ok(false) => Err(rpc::Error::Method(
                 "its reply is no confirmation".to_owned(),
             )),
             Err(cause) if cause.is_unknown_method() => Ok(false),
@@ -307,19 +308,33 @@ impl Worker {
     }
 }
 
-/// Serves the short form of `Cluster.Health`.
-pub(crate) async fn serve_merge(
-    consensus: &dyn Consensus,
-    tracker: &Tracker,
-    request: MergeRequest,
-) -> Outcome {
+/// Asks a member to reply once it has some changes on its disk. The reply is whether it confirms
+/// that.
+struct Merge(MergeRequest);
+
+impl rpc::Request for Merge {
+    type Reply = bool;
+    const METHOD: Method = <GetReport as rpc::Request>::METHOD.variant();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| merge::encode_request(&request.0),
+        read: |data| Ok(merge::decode_request(data)?.map(Self)),
+        // A member that has not merged the heads fails instead.
+        write_reply: |_| merge::encode_confirmation(),
+        read_reply: |_, data, _| merge::is_confirmation(data),
+    };
+}
+
+async fn serve_merge(
+    (consensus, tracker): (Arc<dyn Consensus>, Tracker),
+    Merge(request): Merge,
+) -> Result<bool, Failure> {
     if let Some(fault) = tracker.storage_fault() {
         return Err(Failure::Method(fault.text));
     }
 
     let merged = consensus.merge_heads(Some(request.source), &request.heads);
     match timeout(CALL_TIMEOUT, merged).await {
-        Ok(()) => Ok(merge::encode_confirmation()),
+        Ok(()) => Ok(true),
         Err(_elapsed) => Err(Failure::Method("its pinset lags behind".to_owned())),
     }
 }

@@ -6,7 +6,7 @@
 //! the same identities.
 
 mod record;
-mod state;
+mod requests;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{ClusterSettings, PeerId, parse_cid};
 use futures::{StreamExt as _, stream};
 use members::PinsetSync;
-use net::rpc::{self, Call};
+use net::rpc::{self, Encoding, Failure, Method};
 use parking_lot::Mutex;
 use placement::Placement;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ use store::{Storage, archive_runs, kv};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 use tracker::Tracker;
-use wire::daemon::{decode_bytes, encode_bytes};
+use wire::encoding::decode_json;
 
 use self::record::Record;
 use super::handles::Handles;
@@ -59,8 +59,18 @@ struct Message {
     settings: Option<ClusterSettings>,
 }
 
+impl rpc::Request for Message {
+    type Reply = Self;
+    const METHOD: Method = Method::new("Cluster", "Archive").returning_list();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        // Unlike other calls, this one reports a bad argument as its own failure.
+        read: |data| decode_json(data).map(Some).map_err(Failure::method),
+        ..Encoding::<Self>::JSON
+    };
+}
+
 /// Stores the record of runs, and exchanges it with the trusted members.
-pub(super) struct Archives {
+pub struct Archives {
     peer: PeerId,
     is_follower: bool,
     db: Arc<dyn Storage>,
@@ -78,7 +88,7 @@ pub(super) struct Archives {
 
 impl Archives {
     pub(super) fn new(handles: &Handles, db: Arc<dyn Storage>) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer: handles.peer,
             is_follower: handles.config.follower_mode,
             db,
@@ -90,12 +100,18 @@ impl Archives {
             tracker: handles.tracker.clone(),
             configured: OnceLock::new(),
             refreshed_at: Mutex::default(),
-        })
+        });
+
+        handles
+            .calls
+            .serve(&this, |this, message: Message| async move {
+                Ok(this.serve(message).await?)
+            });
+        this
     }
 
     /// Serves `Cluster.Archive`. A follower does not reveal the settings of its owner.
-    pub(super) async fn serve(&self, argument: &[u8]) -> Result<Vec<u8>> {
-        let message = decode(argument)?;
+    async fn serve(&self, message: Message) -> Result<Message> {
         self.receive(&message).await?;
 
         let settings = match message.settings {
@@ -105,8 +121,8 @@ impl Archives {
         self.message(settings).await
     }
 
-    /// Encodes a message with the stored record.
-    async fn message(&self, settings: Option<ClusterSettings>) -> Result<Vec<u8>> {
+    /// Returns a message with the stored record.
+    async fn message(&self, settings: Option<ClusterSettings>) -> Result<Message> {
         let record = self.merge(Record::default()).await?;
         let heads = self
             .consensus
@@ -116,7 +132,7 @@ impl Archives {
             .map(ToString::to_string)
             .collect();
 
-        encode(&Message {
+        Ok(Message {
             record,
             heads,
             state_created_at: self.state_created_at().await?,
@@ -190,19 +206,13 @@ impl Archives {
 
     /// Calls one member and merges its record. The reply is empty if the member is offline or the
     /// call fails.
-    async fn exchange_with(&self, peer: PeerId, argument: &[u8]) -> Result<Message> {
+    async fn exchange_with(&self, peer: PeerId, argument: &Message) -> Result<Message> {
         if self.placement.membership().is_missing(&peer) {
             return Ok(Message::default());
         }
 
-        let reply = self
-            .rpc
-            .call(peer, Call::Archive, argument.to_vec(), Some(CALL_TIMEOUT))
-            .await;
-        let decoded = reply
-            .map_err(Error::internal)
-            .and_then(|reply| decode(&reply));
-        let message = decoded.unwrap_or_else(|cause| {
+        let reply = self.rpc.send(peer, argument, Some(CALL_TIMEOUT)).await;
+        let message = reply.unwrap_or_else(|cause| {
             debug!(target: "cluster", "asking {peer} about archives: {cause}");
             Message::default()
         });
@@ -255,14 +265,4 @@ impl Archives {
         let pending = self.sync.is_synced().then(|| self.tracker.history_start());
         Ok(stored.or(pending))
     }
-}
-
-fn encode(message: &Message) -> Result<Vec<u8>> {
-    Ok(encode_bytes(
-        &serde_json::to_vec(message).map_err(Error::internal)?,
-    ))
-}
-
-fn decode(data: &[u8]) -> Result<Message> {
-    serde_json::from_slice(&decode_bytes(data).map_err(Error::internal)?).map_err(Error::internal)
 }

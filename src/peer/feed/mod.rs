@@ -70,7 +70,7 @@ const LIMITS: Limits = Limits {
 
 /// A handle to the event log. Clones share the same log.
 #[derive(Clone)]
-pub(crate) struct Feed {
+pub struct Feed {
     inner: Arc<Inner>,
 }
 
@@ -103,7 +103,7 @@ enum Next {
 
 impl Feed {
     /// Starts the event log, continuing after the events that are on disk.
-    pub(super) fn start(kv: Arc<dyn Kv>, tasks: &Tasks) -> Self {
+    pub fn start(kv: Arc<dyn Kv>, tasks: &Tasks) -> Self {
         Self::start_with(kv, tasks, LIMITS)
     }
 
@@ -133,18 +133,18 @@ impl Feed {
     }
 
     /// Appends an event to the log.
-    pub(super) fn record(&self, event: Event) {
+    pub fn record(&self, event: Event) {
         self.inner.ring().add(event, now_micros());
         self.inner.has_new_events.notify_one();
     }
 
     /// Ends the streams of all current and future readers. Events are still recorded.
-    pub(super) fn close(&self) {
+    pub fn close(&self) {
         self.inner.closed.cancel();
     }
 
     /// Subscribes to the events after the id `after`, or to new events if `after` is `None`.
-    pub(super) async fn follow(&self, after: Option<u64>) -> EventFeed {
+    pub async fn follow(&self, after: Option<u64>) -> EventFeed {
         let mut updates = self.inner.newest.subscribe();
         let newest = *updates.borrow_and_update();
         let is_gone = match after {

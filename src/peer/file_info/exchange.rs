@@ -13,7 +13,7 @@ use cluster_api::{Error, Result};
 use cluster_types::{Cid, PeerId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use net::rpc::{self, Call};
+use net::rpc::{self, Encoding, Method};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
@@ -35,6 +35,20 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long a member is left out if it lacks the call. It may be upgraded meanwhile.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(300);
+
+/// What the caller knows about some CIDs. The reply has the records in which the callee knows more.
+struct Known(Vec<(Cid, FileRecord)>);
+
+impl rpc::Request for Known {
+    type Reply = Vec<(Cid, FileRecord)>;
+    const METHOD: Method = Method::new("Cluster", "Files").returning_list();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| wire::files::encode(&request.0),
+        read: |data| Ok(Some(Self(wire::files::decode(data)?))),
+        write_reply: |records| wire::files::encode(&records),
+        read_reply: |_, data, _| wire::files::decode(data),
+    };
+}
 
 /// The caller and the callee of `Cluster.Files`.
 pub(crate) struct Exchange {
@@ -63,6 +77,12 @@ impl Exchange {
             paused: Mutex::default(),
             turn: AtomicUsize::new(0),
         });
+
+        handles
+            .calls
+            .serve(&this, |this, Known(records)| async move {
+                Ok(this.merge(records).await?)
+            });
 
         let exchange = Arc::clone(&this);
         let changes = records.changes.lock().take();
@@ -114,10 +134,10 @@ impl Exchange {
             return false;
         };
 
-        let argument = wire::files::encode(&known);
+        let known = Known(known);
         let mut calls: FuturesUnordered<_> = peers
             .iter()
-            .map(|peer| self.call(*peer, &argument, CALL_TIMEOUT))
+            .map(|peer| self.call(*peer, &known, CALL_TIMEOUT))
             .collect();
         let mut has_reply = false;
         while let Some(is_done) = calls.next().await {
@@ -137,23 +157,16 @@ impl Exchange {
         }
 
         match self.records.get(cids.to_vec()).await {
-            Ok(known) => self.call(peer, &wire::files::encode(&known), limit).await,
+            Ok(known) => self.call(peer, &Known(known), limit).await,
             Err(_) => false,
         }
     }
 
-    async fn call(&self, peer: PeerId, argument: &[u8], limit: Duration) -> bool {
-        let reply = self
-            .members
-            .request(peer, Call::Files, argument, Some(limit))
-            .await;
+    async fn call(&self, peer: PeerId, known: &Known, limit: Duration) -> bool {
+        let reply = self.members.send(peer, known, Some(limit)).await;
         let is_unsupported = reply.as_ref().is_err_and(rpc::Error::is_unknown_method);
 
-        let merged = async {
-            let reply = reply.map_err(Error::internal)?;
-            let records = wire::files::decode(&reply).map_err(Error::internal)?;
-            self.merge(records).await
-        };
+        let merged = async { self.merge(reply.map_err(Error::internal)?).await };
         let Err(cause) = merged.await else {
             return true;
         };
@@ -170,10 +183,7 @@ impl Exchange {
 
     /// Stores what a member's records add to those of this peer. Returns the records in which this
     /// peer knows more.
-    pub(crate) async fn merge(
-        &self,
-        received: Vec<(Cid, FileRecord)>,
-    ) -> Result<Vec<(Cid, FileRecord)>> {
+    async fn merge(&self, received: Vec<(Cid, FileRecord)>) -> Result<Vec<(Cid, FileRecord)>> {
         let known = self
             .records
             .get_committed(received.iter().map(|(cid, _)| *cid).collect())

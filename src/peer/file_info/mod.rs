@@ -49,13 +49,13 @@ pub(super) fn start(
 }
 
 /// Serves the requests of clients.
-pub(super) struct FileInfos {
+pub struct FileInfos {
     /// Set once during startup.
     pub(super) public_hosts: std::sync::OnceLock<cluster_api::PublicHosts>,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) acknowledger: Arc<Acknowledger>,
-    pub(super) records: Arc<Records>,
+    pub records: Arc<Records>,
     pub(super) learner: Arc<Learner>,
     pub(super) reader: Arc<PinReader>,
     pub(super) diagnostics: Arc<Diagnostics>,
@@ -65,14 +65,14 @@ pub(super) struct FileInfos {
 impl FileInfos {
     /// Returns one page of pins. The query sees the names of all uploads that this peer has
     /// acknowledged.
-    pub(super) async fn find_pins(&self, query: FileQuery) -> Result<Page<Pin>> {
+    pub async fn find_pins(&self, query: FileQuery) -> Result<Page<Pin>> {
         if query.has_file_conditions() || query.sort.is_some() || !query.pins.text.is_empty() {
             self.records.flush().await;
         }
         self.reader.find_files(query).await
     }
 
-    pub(super) async fn join(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
+    pub async fn join(&self, pins: Vec<Pin>) -> Result<Vec<FilePin>> {
         let records = self
             .records
             .get(pins.iter().map(|pin| pin.cid).collect())
@@ -95,12 +95,7 @@ impl FileInfos {
 
     /// Takes a name that has been removed from `pin` out of its file names. The last name stays,
     /// because the pin can be restored by it.
-    pub(super) async fn remove_file_name(
-        &self,
-        pin: &Pin,
-        name: &str,
-        notice: &Notice,
-    ) -> Result<()> {
+    pub async fn remove_file_name(&self, pin: &Pin, name: &str, notice: &Notice) -> Result<()> {
         let file = self.join_one(pin.clone()).await?.file;
         let has_stayed = pin.names(&file).iter().any(|other| other != name);
 

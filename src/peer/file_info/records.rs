@@ -94,7 +94,7 @@ impl Update {
 }
 
 /// The records of this peer.
-pub(crate) struct Records {
+pub struct Records {
     db: Arc<dyn Kv>,
     /// The updates that are not committed yet. The lock is held only to add or take them.
     queued: Mutex<Vec<Update>>,
@@ -208,7 +208,7 @@ impl Records {
     }
 
     /// Returns the file names of a CID, the oldest first.
-    pub(crate) async fn names_of(self: &Arc<Self>, cid: Cid) -> Result<Vec<String>> {
+    pub async fn names_of(self: &Arc<Self>, cid: Cid) -> Result<Vec<String>> {
         let (_, record) = self.get(vec![cid]).await?.pop().unwrap_or_default();
         Ok(record.into_info().names().map(str::to_owned).collect())
     }

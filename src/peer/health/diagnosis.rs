@@ -111,7 +111,7 @@ pub(super) enum Fault {
     Unknown,
 }
 
-/// Why one direction of a link between two daemons fails.
+/// Why one direction of a connection between two daemons fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ConnectionFailure {
     pub(super) from: String,

@@ -21,7 +21,7 @@ mod go_losses;
 mod headlines;
 mod problem;
 mod replicas;
-pub(crate) mod reports;
+pub mod reports;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -41,12 +41,11 @@ use net::monitor::Monitor;
 use placement::Placement;
 use state::consensus::Consensus;
 use store::Storage;
-use wire::health::Report;
 
 use self::assess::assess;
 use self::facts::{Facts, Member};
 use self::replicas::{CouldSpread, Replicas};
-use self::reports::{Outcome, Reports};
+use self::reports::{GetReport, Outcome, Reports};
 use self::sources::SourceWatch;
 use super::handles::Handles;
 use super::readiness::Readiness;
@@ -64,7 +63,7 @@ const WARM_WAIT: Duration = Duration::from_millis(15);
 const MAX_UNTRUSTED_REPORTS: usize = 32;
 
 /// Computes the health summary.
-pub(crate) struct Health {
+pub struct Health {
     peer: PeerId,
     is_follower: bool,
     consensus: Arc<dyn Consensus>,
@@ -87,7 +86,7 @@ impl Health {
         daemon_connector: &Arc<DaemonConnector>,
         shard_keeper: &Arc<ShardKeeper>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer: handles.peer,
             is_follower: handles.config.follower_mode,
             consensus: Arc::clone(&handles.consensus),
@@ -99,23 +98,30 @@ impl Health {
             sources: SourceWatch::start(handles),
             n_changes: AtomicU64::new(0),
             shard_keeper: Arc::clone(shard_keeper),
-        })
+        });
+
+        handles
+            .calls
+            .serve(&this.reports, |reports, GetReport(heads)| async move {
+                Ok(reports.own(&heads).await)
+            });
+        this
     }
 
     /// Records that pins were written or removed.
-    pub(super) fn on_change(&self) {
+    pub fn on_change(&self) {
         self.reports.on_change();
         self.sources.on_change();
         self.n_changes.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns how many changes of the pinset have been recorded.
-    pub(super) fn n_changes(&self) -> u64 {
+    pub fn n_changes(&self) -> u64 {
         self.n_changes.load(Ordering::Relaxed)
     }
 
     /// Returns what the members confirm, or `None` if the report of a working member is incomplete.
-    pub(super) async fn confirmations(self: &Arc<Self>) -> Result<Option<Confirmations>> {
+    pub async fn confirmations(self: &Arc<Self>) -> Result<Option<Confirmations>> {
         let asked = self.peers_to_ask();
         self.reports.wait_for(&asked).await;
 
@@ -126,13 +132,13 @@ impl Health {
             .map_err(Error::internal)?
     }
 
-    pub(super) fn watch_adopted_pins(&self, list: std::path::PathBuf) {
+    pub fn watch_adopted_pins(&self, list: std::path::PathBuf) {
         self.reports.adopted.watch(list);
     }
 
     /// Lists the first pins that a member has adopted from a Kubo, and that are not in the pinset.
     /// Only a member that responds can tell.
-    pub(super) async fn adopted_by(&self, peer: PeerId) -> Vec<PinAtRisk> {
+    pub async fn adopted_by(&self, peer: PeerId) -> Vec<PinAtRisk> {
         if !self.peers_to_ask().contains(&peer) {
             return Vec::new();
         }
@@ -147,13 +153,8 @@ impl Health {
         adopted.examples.into_iter().map(at_risk).collect()
     }
 
-    /// Returns this peer's report for another member's summary, whose pinset has the given heads.
-    pub(super) async fn report_after(&self, heads: &[Cid]) -> Report {
-        self.reports.own(heads).await
-    }
-
     /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for other members.
-    pub(super) async fn diagnose(self: &Arc<Self>) -> Result<HealthReport> {
+    pub async fn diagnose(self: &Arc<Self>) -> Result<HealthReport> {
         self.placement.membership().refresh().await;
         let asked = self.peers_to_ask();
         let ((), raft) = tokio::join!(self.reports.refresh(&asked), self.consensus.health(false));
@@ -185,7 +186,7 @@ impl Health {
     }
 
     /// Asks the trusted members for the sizes of their repositories now.
-    pub(super) async fn repo_usages(&self) -> Vec<RepoUsage> {
+    pub async fn repo_usages(&self) -> Vec<RepoUsage> {
         self.placement.membership().refresh().await;
         let asked = self.peers_to_ask();
         self.reports.renew(&asked).await;
@@ -362,9 +363,9 @@ impl Health {
         if asked.contains(peer) {
             self.reports.latest(peer)
         } else if self.is_follower {
-            Err("a follower does not ask other peers".to_owned())
+            Err(Error::internal("a follower does not ask other peers"))
         } else {
-            Err("it was not asked".to_owned())
+            Err(Error::internal("it was not asked"))
         }
     }
 }

@@ -8,13 +8,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::task::Tasks;
+use cluster_api::Error;
 use cluster_http::admission::Pool;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{Cid, PeerId, Replica, TrackerStatus};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use members::PinsetSync;
-use net::rpc::{self, Call, NOTHING};
+use net::rpc::{self, Call, Encoding, Method, NOTHING};
 use parking_lot::Mutex;
 use placement::Placement;
 use state::Pinset;
@@ -25,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracker::{FailureCursor, Tracker};
 use wire::health::{Adopted, MAX_LISTED, MAX_UNCONFIRMED, Report, StoreReport, Unconfirmed};
-use wire::replicas::{Position, encode_position};
+use wire::replicas::{Position, decode_position, encode_position};
 
 use super::adopted::AdoptedPins;
 use super::diagnosis::Fault;
@@ -79,14 +80,33 @@ pub(super) struct MemberReport {
     pub(super) unconfirmed: Vec<(Unconfirmed, Allocation)>,
 }
 
+/// Asks for a member's report, once it has tried to merge these heads of the pinset.
+pub(crate) struct GetReport(pub(crate) Vec<Cid>);
+
+impl rpc::Request for GetReport {
+    type Reply = Report;
+    const METHOD: Method = Method::new("Cluster", "Health");
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| {
+            encode_position(&Position {
+                heads: request.0.clone(),
+                ..Position::default()
+            })
+        },
+        read: |data| Ok(Some(Self(decode_position(data)?.heads))),
+        write_reply: |report| wire::health::encode(&report),
+        read_reply: |_, data, _| wire::health::decode(data),
+    };
+}
+
 /// A report, or the reason why there is none.
-pub(super) type Outcome = Result<Arc<MemberReport>, String>;
+pub(super) type Outcome = Result<Arc<MemberReport>, Error>;
 
 /// Returns the current state of the embedded IPFS node's block store, without blocking.
-pub(crate) type StoreReporter = Box<dyn Fn() -> StoreReport + Send + Sync>;
+pub type StoreReporter = Box<dyn Fn() -> StoreReport + Send + Sync>;
 
 /// Returns the description of a fault, or nothing if there is none. It does not block.
-pub(crate) type FaultReporter = Box<dyn Fn() -> String + Send + Sync>;
+pub type FaultReporter = Box<dyn Fn() -> String + Send + Sync>;
 
 /// The state of the requests to one member.
 #[derive(Default)]
@@ -346,8 +366,11 @@ impl Reports {
     /// Asks a member for its report, stores the outcome, and wakes those who wait for it.
     async fn update_slot(self: Arc<Self>, peer: PeerId) {
         let outcome = timeout(REPORT_TIMEOUT, self.request(peer)).await;
-        let outcome =
-            outcome.unwrap_or_else(|_| Err(format!("no response within {REPORT_TIMEOUT:?}")));
+        let outcome = outcome.unwrap_or_else(|_| {
+            Err(Error::internal(format!(
+                "no response within {REPORT_TIMEOUT:?}"
+            )))
+        });
 
         let slot = Slot {
             latest: Some((Instant::now(), outcome)),
@@ -374,7 +397,7 @@ impl Reports {
         let slots = self.slots.lock();
         match slots.get(peer).and_then(|slot| slot.latest.as_ref()) {
             Some((at, outcome)) if outcome.is_err() || at.elapsed() < MAX_AGE => outcome.clone(),
-            _ => Err("no response yet".to_owned()),
+            _ => Err(Error::internal("no response yet")),
         }
     }
 
@@ -384,14 +407,10 @@ impl Reports {
             return self.adopted.missing();
         }
 
-        let position = encode_position(&Position::default());
-        let asked = self
+        let report = self
             .members
-            .request(peer, Call::Health, &position, Some(REPORT_TIMEOUT));
-        let report = asked
-            .await
-            .ok()
-            .and_then(|reply| wire::health::decode(&reply).ok());
+            .send(peer, &GetReport(Vec::new()), Some(REPORT_TIMEOUT))
+            .await;
         report.unwrap_or_default().adopted
     }
 
@@ -401,7 +420,7 @@ impl Reports {
         } else {
             let lags = self.sync.lags_behind(peer, MERGE_TIMEOUT);
             let (report, lags) = tokio::join!(self.request_remote(peer), lags);
-            let mut report = report.map_err(|cause| cause.to_string())?;
+            let mut report = report.map_err(Error::internal)?;
             if lags && report.gap.is_empty() {
                 report.gap = "it has changes of the pinset that this peer lacks".to_owned();
             }
@@ -421,8 +440,8 @@ impl Reports {
         let resolved =
             base::task::spawn_blocking(move || with_allocations(&pinset, &peer, listed)).await;
         let unconfirmed = resolved
-            .map_err(|cause| cause.to_string())?
-            .map_err(|cause| cause.to_string())?;
+            .map_err(Error::internal)?
+            .map_err(Error::internal)?;
 
         Ok(Arc::new(MemberReport {
             report,
@@ -432,16 +451,13 @@ impl Reports {
 
     /// Returns another member's report. That of a Go peer is assembled from other calls.
     async fn request_remote(&self, peer: PeerId) -> Result<Report, rpc::Error> {
-        let heads = encode_position(&Position {
-            heads: self.consensus.dag_heads().unwrap_or_default(),
-            ..Position::default()
-        });
-        let reply = self
+        let request = GetReport(self.consensus.dag_heads().unwrap_or_default());
+        let mut report = match self
             .members
-            .request(peer, Call::Health, &heads, Some(REPORT_TIMEOUT))
-            .await;
-        let mut report = match reply {
-            Ok(reply) => return Ok(wire::health::decode(&reply)?),
+            .send(peer, &request, Some(REPORT_TIMEOUT))
+            .await
+        {
+            Ok(report) => return Ok(report),
             Err(rpc::Error::Server(_)) => self.request_repo_stat(peer).await?,
             Err(cause) => return Err(cause),
         };
@@ -490,7 +506,7 @@ impl Reports {
         let filter = wire::status::encode_filter(statuses);
         let mut rows = self
             .members
-            .request_list(peer, Call::StatusAll, vec![filter]);
+            .request_list(peer, Call::StatusAll.method(), vec![filter]);
 
         while let Some(reply) = rows.next().await {
             let row = wire::status::decode(&reply?, peer)?;

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use cluster_types::{Cid, PeerId, Pin, Replica};
 use futures::{StreamExt as _, stream};
-use net::rpc::{self, Call};
+use net::rpc;
 use placement::Placement;
+use placement::queries::Replicas;
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -179,11 +180,12 @@ impl SourceWatch {
             return None;
         }
 
-        let request = wire::replicas::encode_request(cids);
-        let reply = self
+        let request = Replicas(cids.to_vec());
+        let evidence = self
             .rpc
-            .call(peer, Call::Replicas, request, Some(REQUEST_TIMEOUT));
-        let evidence = wire::replicas::decode(&reply.await.ok()?, cids.len()).ok()?;
+            .send(peer, &request, Some(REQUEST_TIMEOUT))
+            .await
+            .ok()?;
         Some(evidence.iter().map(|evidence| evidence.replica).collect())
     }
 

@@ -241,7 +241,7 @@ fn incomplete_or_old_facts_are_never_healthy() {
         |facts| facts.counts.covers_pinset = false,
         |facts| facts.counts.n_unchecked = 1,
         |facts| facts.not_ready = Some("starting"),
-        |facts| facts.members[0].report = Err("no response yet".into()),
+        |facts| facts.members[0].report = Err(cluster_api::Error::internal("no response yet")),
     ];
     for change in changes {
         let mut facts = facts(&[PeerId::random()], &[]);

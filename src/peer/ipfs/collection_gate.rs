@@ -22,18 +22,18 @@ use custody::Intent;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use members::PinsetSync;
-use net::rpc::{self, Call};
+use net::rpc;
 use parking_lot::Mutex;
 use placement::Placement;
 use state::consensus::Consensus;
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 use tracker::{Possessed, ReportedReplicas, Tracker, UnpinnedDag, Unprotected};
-use wire::replicas::{Position, encode_position};
 
 use super::daemons::Daemons;
 use super::kept_blocks::{BlockKeeper, Protection};
 use crate::handles::Handles;
+use crate::health::reports::GetReport;
 use crate::membership::members::MAX_CONCURRENT_REQUESTS;
 
 /// The pauses between two attempts to pass.
@@ -43,7 +43,7 @@ const BACKOFF: Policy = Policy::new(Duration::from_millis(100), Duration::from_s
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Decides whether this peer's daemon may collect garbage.
-pub(crate) struct CollectionGate {
+pub struct CollectionGate {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     rpc: rpc::Client,
@@ -122,7 +122,7 @@ impl CollectionGate {
     /// also asks about a collection that this peer has requested, which has passed already.
     ///
     /// The future is boxed, or the root crate would compile every check again.
-    pub(crate) fn pass_for_node(&self, timeout: Duration) -> BoxFuture<'_, Result<Vec<Cid>>> {
+    pub fn pass_for_node(&self, timeout: Duration) -> BoxFuture<'_, Result<Vec<Cid>>> {
         Box::pin(async move {
             if let Some(protection) = &*self.running.lock() {
                 return Ok(protection.roots.clone());
@@ -217,14 +217,12 @@ impl CollectionGate {
 
     /// Returns the pins that a member does not confirm, or `None` if it has not listed them all.
     async fn unconfirmed_by(&self, peer: PeerId) -> Option<HashSet<Cid>> {
-        let position = encode_position(&Position {
-            heads: self.consensus.dag_heads().unwrap_or_default(),
-            ..Position::default()
-        });
-        let reply = self
+        let request = GetReport(self.consensus.dag_heads().unwrap_or_default());
+        let report = self
             .rpc
-            .call(peer, Call::Health, position, Some(REPORT_TIMEOUT));
-        let report = wire::health::decode(&reply.await.ok()?).ok()?;
+            .send(peer, &request, Some(REPORT_TIMEOUT))
+            .await
+            .ok()?;
 
         if !report.gap.is_empty() || !report.daemon_error.is_empty() {
             return None;

@@ -6,9 +6,7 @@ use std::sync::{Arc, OnceLock};
 use base::task::Tasks;
 use bytes::Bytes;
 use cluster_api::{DaemonResponse, Error, Items, Result};
-use cluster_types::{
-    Cid, ContentEntry, ContentFormat, ContentPath, PeerId, Pin, PinType, Scope, Token,
-};
+use cluster_types::{Cid, ContentEntry, ContentFormat, ContentPath, PeerId, Pin, PinType, Scope};
 use ipld::read::{BlockSource, NewBlockSource, NewFilter};
 
 use super::daemons::{Daemons, returns_content, run_on};
@@ -25,7 +23,7 @@ use crate::transfers::holding;
 const READ_BYTES: u64 = 8 << 20;
 
 /// The content of the cluster's daemons.
-pub(crate) struct Content {
+pub struct Content {
     /// The denylists of the embedded IPFS node.
     denylist: OnceLock<NewFilter>,
     /// The client with which that node serves the reads of the proxy's clients.
@@ -54,18 +52,14 @@ impl Content {
         })
     }
 
-    pub(crate) fn set_embedded_node(
-        &self,
-        blocks: Box<dyn BlockSource>,
-        denylist: Option<NewFilter>,
-    ) {
+    pub fn set_embedded_node(&self, blocks: Box<dyn BlockSource>, denylist: Option<NewFilter>) {
         let _ = self.daemons.embedded_blocks.set(blocks);
         if let Some(denylist) = denylist {
             let _ = self.denylist.set(denylist);
         }
     }
 
-    pub(crate) fn relay_through(&self, node: kubo::Client) -> NewBlockSource {
+    pub fn relay_through(&self, node: kubo::Client) -> NewBlockSource {
         let _ = self.relay.set(node);
 
         let daemons = Arc::downgrade(&self.daemons);
@@ -80,11 +74,7 @@ impl Content {
 
     /// Runs a command on the daemon of `peer` for a client. That daemon does not know this peer's
     /// denylists. So while they have rules, the embedded node serves content in its place.
-    pub(crate) async fn query_for_client(
-        &self,
-        peer: PeerId,
-        command: &str,
-    ) -> Result<DaemonResponse> {
+    pub async fn query_for_client(&self, peer: PeerId, command: &str) -> Result<DaemonResponse> {
         let has_rules = || {
             self.denylist
                 .get()
@@ -108,19 +98,19 @@ impl Content {
         })
     }
 
-    pub(crate) async fn stat(&self, caller: &Caller, path: &ContentPath) -> Result<ContentEntry> {
+    pub async fn stat(&self, caller: &Caller, path: &ContentPath) -> Result<ContentEntry> {
         let _memory = self.admit(caller).await?;
         self.reader(caller, path, false)?.stat().await
     }
 
     /// Returns the CID at a path, or `None` if there is no such path. Denylists do not apply.
-    pub(crate) async fn find(&self, path: &ContentPath) -> Result<Option<Cid>> {
+    pub async fn find(&self, path: &ContentPath) -> Result<Option<Cid>> {
         let mut reader = self.reader(&Caller::users(), path, false)?;
         reader.filter = None;
         reader.find().await
     }
 
-    pub(crate) async fn list(
+    pub async fn list(
         &self,
         caller: &Caller,
         path: &ContentPath,
@@ -131,7 +121,7 @@ impl Content {
         Ok(holding(memory, reader.list(offset).await?))
     }
 
-    pub(crate) async fn read(
+    pub async fn read(
         &self,
         caller: &Caller,
         path: &ContentPath,
@@ -163,7 +153,7 @@ impl Content {
         Ok(holding(memory, reader.read(format).await?))
     }
 
-    pub(crate) async fn tree(
+    pub async fn tree(
         &self,
         caller: &Caller,
         path: &ContentPath,
@@ -174,7 +164,7 @@ impl Content {
         Ok(holding(memory, reader.tree(from).await?))
     }
 
-    pub(crate) async fn zip(
+    pub async fn zip(
         &self,
         caller: &Caller,
         entries: &[(Vec<u8>, ContentPath)],
@@ -207,7 +197,7 @@ impl Content {
     fn reader(&self, caller: &Caller, path: &ContentPath, names_blocks: bool) -> Result<Reader> {
         let shared_as = caller.share.as_ref().map(|_| path.clone());
         let path = match &caller.share {
-            Some(link) if self.pins.get_local(&path.root)?.is_none() => link.stored_path(path),
+            Some(share) if self.pins.get_local(&path.root)?.is_none() => share.stored_path(path),
             _ => path.clone(),
         };
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_types::{Multiaddr, PeerId};
-use kubo::{ConnectionFault, Link, Route};
+use kubo::{ConnectionFault, ConnectionState, Route};
 use net::SharedNetwork;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
@@ -37,10 +37,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a successful ping is relied on while the connection stays listed.
 const PING_LIFETIME: Duration = Duration::from_secs(15);
 
-/// Maximum number of links that are checked at the same time. Kubo takes a second for a ping.
+/// Maximum number of connections that are checked at the same time. Kubo takes a second for a ping.
 const MAX_CONCURRENT_CHECKS: usize = 16;
 
-/// What the links of one peer share.
+/// What the connections of one peer share.
 pub(super) struct ConnectionDeps {
     peer: PeerId,
     is_follower: bool,
@@ -71,8 +71,8 @@ impl ConnectionDeps {
     }
 }
 
-/// The link to one member's daemon. It has a task of its own, so that a slow check does not hold up
-/// other links. The task ends after this value is dropped.
+/// The connection to one member's daemon. It has a task of its own, so that a slow check does not
+/// hold up other connections. The task ends after this value is dropped.
 pub(super) struct DaemonConnection {
     route: watch::Sender<Option<Route>>,
     fault: watch::Receiver<Option<ConnectionFault>>,
@@ -126,13 +126,13 @@ impl Worker {
             }
 
             // The slot is kept through the grace period, so that the first verdicts come in time
-            // even if many links break at once. The semaphore is never closed.
+            // even if many connections break at once. The semaphore is never closed.
             let began_at = Instant::now();
             let _slot = deps.slots.acquire().await;
-            let link = self.check(is_connected).await;
+            let state = self.check(is_connected).await;
 
-            self.worked_at = (link == Link::Works).then_some(began_at);
-            self.record(link);
+            self.worked_at = (state == ConnectionState::Works).then_some(began_at);
+            self.record(state);
         }
     }
 
@@ -147,36 +147,38 @@ impl Worker {
         self.fault.borrow().is_some()
     }
 
-    /// Tests the link until it works, cannot be tested, or has used up its grace period.
-    async fn check(&mut self, is_connected: bool) -> Link {
+    /// Tests the connection until it works, cannot be tested, or has used up its grace period.
+    async fn check(&mut self, is_connected: bool) -> ConnectionState {
         // The usual case needs no call to the member.
         if is_connected
             && let Some(daemon) = self.deps.members.last_ping(&self.member).ipfs_id
-            && self.deps.ipfs.ping(&daemon).await == Link::Works
+            && self.deps.ipfs.ping(&daemon).await == ConnectionState::Works
         {
-            return Link::Works;
+            return ConnectionState::Works;
         }
 
         let mut first_test_at = None;
         loop {
             let Some((daemon, mut addresses)) = self.running_daemon().await else {
-                return Link::Unknown;
+                return ConnectionState::Unknown;
             };
             if Some(daemon) == self.deps.members.last_ping(&self.deps.peer).ipfs_id {
-                return Link::Works;
+                return ConnectionState::Works;
             }
 
             let ips = self.deps.network.ips_of(&self.member);
             addresses.extend(net::guessed_addresses(&addresses, ips.into_iter()));
             let began_at = *first_test_at.get_or_insert_with(Instant::now);
-            let link = self.deps.ipfs.test_connection(&daemon, &addresses).await;
+            let state = self.deps.ipfs.test_connection(&daemon, &addresses).await;
 
             let may_retry = !self.is_unreachable() && began_at.elapsed() < GRACE_PERIOD;
-            match link {
-                Link::Stalled if began_at.elapsed() >= CONGESTED_AFTER => return Link::Works,
-                Link::Stalled => {}
-                Link::Broken(_) if may_retry => {}
-                link => return link,
+            match state {
+                ConnectionState::Stalled if began_at.elapsed() >= CONGESTED_AFTER => {
+                    return ConnectionState::Works;
+                }
+                ConnectionState::Stalled => {}
+                ConnectionState::Broken(_) if may_retry => {}
+                state => return state,
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -205,10 +207,10 @@ impl Worker {
     }
 
     /// Publishes the result of a check, and logs it if it is a change.
-    fn record(&mut self, link: Link) {
+    fn record(&mut self, state: ConnectionState) {
         let member = self.member;
-        match link {
-            Link::Works => {
+        match state {
+            ConnectionState::Works => {
                 self.silent_since = None;
                 if self.fault.send_replace(None).is_some() {
                     info!(
@@ -217,7 +219,7 @@ impl Worker {
                     );
                 }
             }
-            Link::Broken(fault) => {
+            ConnectionState::Broken(fault) => {
                 if !self.is_unreachable() {
                     warn!(
                         target: "ipfshttp",
@@ -227,7 +229,7 @@ impl Worker {
                 }
                 self.fault.send_replace(Some(fault));
             }
-            Link::Stalled | Link::Unknown => {}
+            ConnectionState::Stalled | ConnectionState::Unknown => {}
         }
     }
 }

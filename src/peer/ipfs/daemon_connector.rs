@@ -49,8 +49,9 @@ pub(crate) struct DaemonConnector {
     directory: Arc<PeerDirectory>,
     connection_deps: Arc<ConnectionDeps>,
     downloads: Arc<DownloadWatch>,
-    /// The links to the daemons of the trusted members. The lock is never held across an await.
-    links: Mutex<BTreeMap<PeerId, DaemonConnection>>,
+    /// The connections to the daemons of the trusted members. The lock is never held across an
+    /// await.
+    connections: Mutex<BTreeMap<PeerId, DaemonConnection>>,
 }
 
 impl DaemonConnector {
@@ -71,7 +72,7 @@ impl DaemonConnector {
             directory: Arc::clone(directory),
             connection_deps: ConnectionDeps::new(handles, members),
             downloads: DownloadWatch::new(handles, members, daemons),
-            links: Mutex::default(),
+            connections: Mutex::default(),
         })
     }
 
@@ -94,7 +95,7 @@ impl DaemonConnector {
                     let _ =
                         tokio::time::timeout(DAEMON_CHECK_WAIT, this.connect_daemons.notified())
                             .await;
-                    let pause = if this.check_links().await {
+                    let pause = if this.check_connections().await {
                         DAEMON_CHECK_PAUSE
                     } else {
                         LONE_CHECK_PAUSE
@@ -111,8 +112,8 @@ impl DaemonConnector {
             return unreachable;
         }
 
-        for (member, link) in self.links.lock().iter() {
-            let cause = match link.fault() {
+        for (member, connection) in self.connections.lock().iter() {
+            let cause = match connection.fault() {
                 Some(fault) => fault.to_string(),
                 None if self.downloads.is_stalled(member) => NO_BLOCKS.to_owned(),
                 None => continue,
@@ -120,15 +121,15 @@ impl DaemonConnector {
             unreachable.push(UnreachableDaemon {
                 member: *member,
                 cause,
-                is_connected: link.fault().is_none(),
+                is_connected: connection.fault().is_none(),
             });
         }
         unreachable
     }
 
-    /// Starts a check of the link to each trusted member that has another daemon. Returns false if
-    /// there are no other trusted members.
-    async fn check_links(&self) -> bool {
+    /// Starts a check of the connection to each trusted member that has another daemon. Returns
+    /// false if there are no other trusted members.
+    async fn check_connections(&self) -> bool {
         let daemon_of = |peer: &PeerId| self.members.last_ping(peer).ipfs_id;
         let mut members = self.consensus.peers().await.unwrap_or_default();
         members.retain(|peer| *peer != self.peer && self.consensus.is_trusted(peer));
@@ -137,7 +138,9 @@ impl DaemonConnector {
             members.retain(|peer| daemon_of(peer) != Some(own));
         }
 
-        self.links.lock().retain(|peer, _| members.contains(peer));
+        self.connections
+            .lock()
+            .retain(|peer, _| members.contains(peer));
         if members.is_empty() {
             return has_members;
         }
@@ -151,7 +154,7 @@ impl DaemonConnector {
 
         for member in members {
             let route = daemon_of(&member).and_then(|daemon| routes.get(&daemon).copied());
-            self.links
+            self.connections
                 .lock()
                 .entry(member)
                 .or_insert_with(|| DaemonConnection::start(&self.connection_deps, member))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use bytes::Bytes;
-use cluster_api::{DaemonResponse, Error, Result};
+use cluster_api::{DaemonResponse, Error, Items, Result};
 use cluster_config as config;
 use cluster_http::admission::TRANSFER_BYTES;
 use cluster_types::{Cid, ContentState, PeerId};
@@ -15,20 +15,20 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream}
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ipld::read::BlockSource;
 use net::monitor::Monitor;
-use net::rpc::{self, Call, Failure, Outcomes};
-use placement::{IPNS_KEYS_QUERY, MFS_ROOT_QUERY, PRIVACY_QUERY, Placement};
+use net::rpc::{Encoding, Method, Request};
+use placement::Placement;
+use placement::queries::{Expedite, Lost, Verify};
 use state::consensus::Consensus;
 use tokio::sync::Notify;
 use tracing::debug;
 use tracker::Tracker;
-use wire::custody::{Possessions, Query};
+use wire::daemon::{decode_bytes, decode_head, encode_bytes, encode_head};
 
 use super::holders::{BlockReader, Location};
 use crate::handles::Handles;
 use crate::membership::PING;
 use crate::membership::members::MemberClient;
 use crate::memory::{Memory, Share};
-use crate::quotas::Quotas;
 use crate::transfers::{Transfer, Transfers, holding};
 
 /// The commands that a trusted peer may run on this peer's daemon with any options. None of them
@@ -64,12 +64,6 @@ const DOWNLOADS: [&str; 7] = [
 /// secrets.
 const IMPORT_SETTINGS: &str = "config?arg=Import";
 
-/// Asks whether uploads wait for the daemon's garbage collection. The response is a JSON boolean.
-const COLLECTING_QUERY: &str = "repo/collecting";
-
-/// Says that guests have left blocks in the daemon, which the peer then collects.
-pub(crate) const GUEST_GARBAGE_QUERY: &str = "repo/guest-garbage";
-
 /// The response headers that describe a command's output.
 const HEADERS: [&str; 4] = [
     "content-type",
@@ -86,8 +80,38 @@ const MAX_BLOCK_BYTES: usize = 8 << 20;
 /// request.
 const EMPTY_BLOCK_DELAY: Duration = Duration::from_secs(1);
 
+/// Runs a command on a peer's daemon: the path and query after `/api/v0/`. The replies stay
+/// encoded, because the first has another form than the rest.
+struct RunCommand(String);
+
+impl Request for RunCommand {
+    type Reply = Bytes;
+    const METHOD: Method = Method::QUERY;
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| encode_bytes(request.0.as_bytes()),
+        read: |data| match data {
+            [] => Ok(Some(Self(String::new()))),
+            _ => Ok(Some(Self(
+                String::from_utf8_lossy(&decode_bytes(data)?).into_owned(),
+            ))),
+        },
+        write_reply: Vec::from,
+        read_reply: |_, data, _| Ok(data.clone()),
+    };
+}
+
+/// Asks whether uploads wait for the garbage collection of a peer's daemon.
+#[derive(Default)]
+struct IsCollecting;
+
+impl Request for IsCollecting {
+    type Reply = bool;
+    const METHOD: Method = Method::command("repo/collecting");
+    const ENCODING: Encoding<Self> = Encoding::<Self>::BARE_COMMAND;
+}
+
 /// Access to the IPFS daemons of the cluster.
-pub(crate) struct Daemons {
+pub struct Daemons {
     peer: PeerId,
     config: Arc<config::Cluster>,
     ipfs: kubo::Client,
@@ -100,7 +124,6 @@ pub(crate) struct Daemons {
     members: Arc<MemberClient>,
     memory: Memory,
     transfers: Arc<Transfers>,
-    quotas: Arc<Quotas>,
     /// Whether a task is about to store the empty block.
     is_preparing: AtomicBool,
     /// The blocks of this peer's daemon, if that is the embedded node.
@@ -109,7 +132,7 @@ pub(crate) struct Daemons {
 
 impl Daemons {
     pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             ipfs: handles.ipfs.clone(),
@@ -122,15 +145,22 @@ impl Daemons {
             members: Arc::clone(members),
             memory: handles.memory.clone(),
             transfers: Arc::clone(&handles.transfers),
-            quotas: Arc::clone(&handles.quotas),
             is_preparing: AtomicBool::new(false),
             embedded_blocks: OnceLock::new(),
-        })
+        });
+
+        handles.calls.serve_stream(&this, Self::serve);
+        handles
+            .calls
+            .serve(&this.ipfs, |ipfs, IsCollecting| async move {
+                Ok(ipfs.is_collecting())
+            });
+        this
     }
 
     /// Returns this peer, followed by the trusted peers that are online. A follower returns only
     /// itself.
-    pub(crate) fn peers(&self) -> Vec<PeerId> {
+    pub fn peers(&self) -> Vec<PeerId> {
         let online = self
             .monitor
             .latest_valid(PING)
@@ -147,13 +177,13 @@ impl Daemons {
 
     /// Returns whether a peer passes no commands on to its daemon, so that its refusal says nothing
     /// about an outage.
-    pub(crate) fn is_go_peer(&self, peer: &PeerId) -> bool {
+    pub fn is_go_peer(&self, peer: &PeerId) -> bool {
         self.members.is_go_peer(peer)
     }
 
     /// Makes sure in the background that the local daemon can fetch content from the other daemons:
     /// it connects to them, and gets the empty block, which they never send.
-    pub(crate) fn prepare_read(self: &Arc<Self>) {
+    pub fn prepare_read(self: &Arc<Self>) {
         if self.is_preparing.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -170,7 +200,7 @@ impl Daemons {
     }
 
     /// Runs a read-only command on the daemon of `peer`.
-    pub(crate) async fn query(&self, peer: PeerId, command: &str) -> Result<DaemonResponse> {
+    pub async fn query(&self, peer: PeerId, command: &str) -> Result<DaemonResponse> {
         if peer == self.peer {
             return self.query_own(command).await;
         }
@@ -224,8 +254,18 @@ impl Daemons {
     /// Returns whether uploads to a peer wait for the garbage collection of its daemon. Fails if
     /// the peer runs Go.
     pub(crate) async fn is_collecting(&self, peer: PeerId) -> Result<bool> {
-        let output = self.short_output(peer, COLLECTING_QUERY).await?;
-        serde_json::from_slice(&output.map_err(Error::internal)?).map_err(Error::internal)
+        if peer == self.peer {
+            return Ok(self.ipfs.is_collecting());
+        }
+        self.ask(peer, IsCollecting).await
+    }
+
+    /// Sends a command that another peer serves itself. It counts as a lookup, because the peer
+    /// admits it within the quota of `IPFSConnector.Query`.
+    pub(crate) async fn ask<R: Request>(&self, peer: PeerId, request: R) -> Result<R::Reply> {
+        let _slot = self.transfers.take(peer, Transfer::Lookup).await;
+        let reply = self.members.send(peer, &request, None).await;
+        reply.map_err(Error::internal)
     }
 
     async fn query_other(
@@ -236,17 +276,16 @@ impl Daemons {
         transfer: Transfer,
     ) -> Result<DaemonResponse> {
         let slot = self.transfers.take(peer, transfer).await;
-        let argument = wire::daemon::encode_bytes(command.as_bytes());
-        let mut replies = self
+        let replies = self
             .members
-            .request_list(peer, Call::Query, vec![argument])
-            .map_err(peer_error);
+            .send_stream(peer, RunCommand(command.to_owned()));
+        let mut replies = replies.map_err(Error::internal);
 
         let head = replies
             .try_next()
             .await?
             .ok_or_else(|| Error::internal(format!("{peer} sent no response")))?;
-        let headers = match wire::daemon::decode_head(&head).map_err(Error::internal)? {
+        let headers = match decode_head(&head).map_err(Error::internal)? {
             Ok(headers) => headers,
             Err(message) => return Ok(DaemonResponse::Failure(message)),
         };
@@ -258,7 +297,7 @@ impl Daemons {
             ))
         };
         let body = replies.map(|reply| {
-            wire::daemon::decode_bytes(&reply?)
+            decode_bytes(&reply?)
                 .map(Bytes::from)
                 .map_err(Error::internal)
         });
@@ -270,50 +309,6 @@ impl Daemons {
     }
 
     async fn query_own(&self, command: &str) -> Result<DaemonResponse> {
-        if command == MFS_ROOT_QUERY {
-            return Ok(match self.placement.own_mfs_root().await {
-                Ok(root) => {
-                    let json = serde_json::json!({ "Hash": root.as_ref().map(Cid::to_string) });
-                    json_output(json.to_string())
-                }
-                Err(cause) => DaemonResponse::Failure(cause.message),
-            });
-        }
-
-        if command == IPNS_KEYS_QUERY {
-            return Ok(match self.placement.own_ipns_keys().await {
-                Ok(keys) => json_output(serde_json::json!(keys).to_string()),
-                Err(cause) => DaemonResponse::Failure(daemon_error(cause).message),
-            });
-        }
-
-        if command == COLLECTING_QUERY {
-            return Ok(json_output(self.ipfs.is_collecting().to_string()));
-        }
-
-        if command == GUEST_GARBAGE_QUERY {
-            self.quotas.request_collection();
-            return Ok(json_output("null".to_owned()));
-        }
-
-        if command == PRIVACY_QUERY {
-            let privacy = self.placement.privacy().examine_own().await;
-            return Ok(json_output(serde_json::json!(privacy).to_string()));
-        }
-
-        if let Some(query) = Query::parse(command) {
-            return self.serve_custody(query).await.map(json_output);
-        }
-
-        // This is the only form of `files/stat` that is allowed, because others could read the
-        // daemon's MFS.
-        if let Some(cid) = wire::daemon::parse_size_query(command) {
-            return Ok(match self.ipfs.stored_size_of(&cid).await {
-                Ok(size) => json_output(format!("{{\"CumulativeSize\":{size}}}\n")),
-                Err(cause) => DaemonResponse::Failure(daemon_error(cause).message),
-            });
-        }
-
         let name = command.split_once('?').map_or(command, |(name, _)| name);
         if !COMMANDS.contains(&name) && command != IMPORT_SETTINGS {
             return Err(Error::bad_request(format!(
@@ -324,39 +319,9 @@ impl Daemons {
         run_on(&self.ipfs, command).await
     }
 
-    /// Responds to a question about this peer's copies.
-    async fn serve_custody(&self, query: Query) -> Result<String> {
-        let json = match query {
-            Query::Possession(cids) => {
-                let possessions = Box::pin(self.tracker.possessions(&cids)).await;
-                serde_json::to_string(&Possessions::new(&possessions))
-            }
-            Query::Verify(cid) => {
-                serde_json::to_string(&Box::pin(self.tracker.verify_replica(&cid)).await)
-            }
-            Query::VerifyAll(cids) => {
-                serde_json::to_string(&Box::pin(self.tracker.verify_replicas(&cids)).await)
-            }
-            Query::Sizes(cids) => serde_json::to_string(&self.ipfs.stored_sizes_of(cids).await),
-            Query::Finished(after) => {
-                serde_json::to_string(&self.tracker.finished_after(after).await)
-            }
-            Query::Failures(after) => serde_json::to_string(&self.placement.own_failures(after)),
-            Query::Expedite(cid) => serde_json::to_string(&self.tracker.expedite(&cid)),
-            Query::Lost(cid) => serde_json::to_string(&self.tracker.on_lost_elsewhere(&cid)),
-        };
-        json.map_err(Error::internal)
-    }
-
     /// Runs a command for another peer, and returns the replies of its `IPFSConnector.Query` call.
-    pub(crate) fn serve(self: Arc<Self>, caller: PeerId, command: String) -> Outcomes {
+    fn serve(self: Arc<Self>, RunCommand(command): RunCommand) -> Items<Bytes> {
         let replies = async move {
-            if command != PRIVACY_QUERY && self.placement.privacy().is_exposed(&caller) {
-                return Err(Error::forbidden(
-                    "the cluster is private, but the IPFS daemon of the asking peer is public",
-                ));
-            }
-
             let (head, body) = match self.query_own(&command).await? {
                 DaemonResponse::Failure(message) => (Err(message), stream::empty().boxed()),
                 DaemonResponse::Output { headers, body } => {
@@ -367,38 +332,35 @@ impl Daemons {
                 }
             };
 
-            let body = body.map_ok(|chunk| wire::daemon::encode_bytes(&chunk));
-            Ok::<_, Error>(stream::iter([Ok(wire::daemon::encode_head(&head))]).chain(body))
+            let head = Bytes::from(encode_head(&head));
+            let body = body.map_ok(|chunk| Bytes::from(encode_bytes(&chunk)));
+            Ok::<_, Error>(stream::iter([Ok(head)]).chain(body))
         };
 
-        replies
-            .into_stream()
-            .try_flatten()
-            .map_err(|cause| Failure::Method(cause.message))
-            .boxed()
+        replies.into_stream().try_flatten().boxed()
     }
 
     /// Tells a peer that its download of a pin is not the first. Returns false if the peer does not
     /// have the pin yet.
-    pub(crate) async fn report_loss(&self, peer: PeerId, cid: Cid) -> Result<bool> {
-        match self.query(peer, &Query::Lost(cid).to_command()).await? {
-            DaemonResponse::Output { mut body, .. } => {
-                let json = body.try_next().await?.unwrap_or_default();
-                serde_json::from_slice(&json).map_err(Error::internal)
-            }
-            DaemonResponse::Failure(message) => Err(Error::internal(message)),
+    pub async fn report_loss(&self, peer: PeerId, cid: Cid) -> Result<bool> {
+        if peer == self.peer {
+            return Ok(self.tracker.on_lost_elsewhere(&cid));
         }
+        self.ask(peer, Lost(cid)).await
     }
 
     /// Asks a peer to start a pin ahead of its queue. Fails if the peer runs Go.
     pub(crate) async fn expedite(&self, peer: PeerId, cid: Cid) -> Result<()> {
-        let command = Query::Expedite(cid).to_command();
-        self.short_output(peer, &command).await.map(drop)
+        if peer == self.peer {
+            self.tracker.expedite(&cid);
+            return Ok(());
+        }
+        self.ask(peer, Expedite(cid)).await.map(drop)
     }
 
     /// Returns whether some daemon has all blocks of a DAG, or with `is_direct` its root block.
     /// Nothing is fetched.
-    pub(crate) async fn find_content(&self, cid: Cid, is_direct: bool) -> ContentState {
+    pub async fn find_content(&self, cid: Cid, is_direct: bool) -> ContentState {
         // Kubo's `dag/stat` fails for a DAG of zero bytes.
         let command = if is_direct || ipld::hash::verify(&cid, &[]).is_ok() {
             format!("block/stat?arg={cid}&offline=true")
@@ -455,7 +417,9 @@ impl BlockReader for Arc<Daemons> {
             return;
         };
 
-        if let Err(cause) = self.query(peer, &Query::Verify(root).to_command()).await {
+        if peer == self.peer {
+            Box::pin(self.tracker.verify_replica(&root)).await;
+        } else if let Err(cause) = self.ask(peer, Verify(root)).await {
             debug!(target: "cluster", %peer, "cannot have the replica of {root} checked: {cause}");
         }
     }
@@ -506,27 +470,11 @@ pub(super) async fn run_on(daemon: &kubo::Client, command: &str) -> Result<Daemo
     }
 }
 
-/// Returns a response without headers whose body is `json`.
-fn json_output(json: String) -> DaemonResponse {
-    DaemonResponse::Output {
-        headers: HeaderMap::new(),
-        body: stream::iter([Ok(Bytes::from(json))]).boxed(),
-    }
-}
-
 /// Converts a daemon's failure to an error that has the daemon's own message, which Kubo's clients
 /// compare.
-pub(crate) fn daemon_error(cause: kubo::Error) -> Error {
+pub fn daemon_error(cause: kubo::Error) -> Error {
     match cause {
         kubo::Error::Daemon { message, .. } => Error::internal(message),
-        cause => Error::internal(cause),
-    }
-}
-
-/// Converts the failure of a call to an error that has the other peer's own message.
-pub(crate) fn peer_error(cause: rpc::Error) -> Error {
-    match cause {
-        rpc::Error::Method(message) => Error::internal(message),
         cause => Error::internal(cause),
     }
 }

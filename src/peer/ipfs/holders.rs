@@ -41,7 +41,7 @@ const MAX_RECENT: usize = 10;
 
 /// Where a block is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Location {
+pub enum Location {
     /// The repository of a peer's daemon.
     Stored(PeerId),
     /// The network, through the local daemon.
@@ -50,7 +50,7 @@ pub(crate) enum Location {
 
 /// The daemons of the cluster.
 #[async_trait]
-pub(crate) trait BlockReader: Send + Sync {
+pub trait BlockReader: Send + Sync {
     /// Returns a block without verifying it. There is no timeout.
     async fn read_block(&self, location: Location, cid: Cid) -> api::Result<Bytes>;
 
@@ -67,7 +67,7 @@ pub(crate) trait BlockReader: Send + Sync {
 /// The blocks of a request that are known to be pinned, and that the local daemon may therefore
 /// fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fetchable {
+pub enum Fetchable {
     Nothing,
     Block(Cid),
     /// The DAG below this root.
@@ -79,7 +79,7 @@ pub(crate) enum Fetchable {
 type Read = Shared<BoxFuture<'static, Result<Bytes, read::Error>>>;
 
 /// The [`BlockSource`] of one request.
-pub(crate) struct Holders {
+pub struct Holders {
     search: Arc<Search>,
     /// The latest reads, the newest last. Dropping one cancels it. The lock is never held across an
     /// await.
@@ -89,7 +89,7 @@ pub(crate) struct Holders {
 
 impl Holders {
     /// Creates a source that asks the daemons of `peers`, at first in that order.
-    pub(crate) fn new(
+    pub fn new(
         daemons: Arc<dyn BlockReader>,
         peers: Vec<PeerId>,
         fetchable: Fetchable,

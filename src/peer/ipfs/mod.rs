@@ -2,13 +2,13 @@
 
 pub(super) mod block_survey;
 pub(super) mod collection_gate;
-pub(super) mod content;
+pub mod content;
 pub(super) mod daemon_connection;
 pub(super) mod daemon_connector;
-pub(super) mod daemons;
+pub mod daemons;
 pub(super) mod download_watch;
 pub(super) mod gc_windows;
-pub(super) mod holders;
+pub mod holders;
 mod kept_blocks;
 pub mod keys;
 pub(super) mod orphans;

@@ -10,8 +10,8 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use members::{ABSENT, PinsetSync, PinsetUse, Roster};
 use net::rpc;
-use net::rpc::Call;
 use placement::Placement;
+use placement::queries::ListOrphans;
 use tracker::Tracker;
 use wire::orphan::Wanted;
 
@@ -21,7 +21,7 @@ use crate::refuse_follower;
 
 /// Lists and removes orphans (daemon pins that the pinset does not allocate to their peer) on this
 /// peer and on other members.
-pub(crate) struct Orphans {
+pub struct Orphans {
     peer: PeerId,
     config: Arc<config::Cluster>,
     tracker: Tracker,
@@ -32,24 +32,25 @@ pub(crate) struct Orphans {
 
 impl Orphans {
     pub(crate) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             tracker: handles.tracker.clone(),
             placement: handles.placement.clone(),
             sync: Arc::clone(&handles.sync),
             members: Arc::clone(members),
-        })
+        });
+
+        handles
+            .calls
+            .serve_stream(&this, |this, ListOrphans(wanted)| this.own_orphans(wanted));
+        this
     }
 
     /// Lists the orphans (daemon pins that are not allocated to their peer) of all members, or of
     /// this peer if `local` is set. If `wanted` asks for removal, those that the cluster itself
     /// pinned are unpinned.
-    pub(crate) fn orphans_of_members(
-        self: &Arc<Self>,
-        wanted: Wanted,
-        local: bool,
-    ) -> Items<Orphan> {
+    pub fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
         let is_allowed = if wanted.removes {
             refuse_follower(&self.config)
         } else {
@@ -86,10 +87,7 @@ impl Orphans {
     /// Lists or removes the daemon pins that are not allocated to this peer. Removal first waits
     /// for all acknowledged writes, because an outdated pinset could lack a CID that the cluster
     /// has pinned again.
-    pub(crate) fn own_orphans(
-        self: &Arc<Self>,
-        wanted: Wanted,
-    ) -> BoxStream<'static, Result<Orphan, String>> {
+    fn own_orphans(self: &Arc<Self>, wanted: Wanted) -> Items<Orphan> {
         let this = Arc::clone(self);
         let rows = async move {
             let purpose = if wanted.removes {
@@ -97,13 +95,10 @@ impl Orphans {
             } else {
                 PinsetUse::Read
             };
-            this.sync
-                .require(purpose)
-                .await
-                .map_err(|cause| cause.message)?;
+            this.sync.require(purpose).await?;
 
             let orphans = this.tracker.orphans(wanted);
-            Ok::<_, String>(orphans.map_err(|cause| cause.to_string()))
+            Ok::<_, Error>(orphans.map_err(Error::internal))
         };
 
         stream::once(rows).try_flatten().boxed()
@@ -119,7 +114,7 @@ impl Orphans {
         };
 
         let this = Arc::clone(self);
-        rows.map(move |row| row.unwrap_or_else(|error| this.error_row(peer, error)))
+        rows.map(move |row| row.unwrap_or_else(|error| this.error_row(peer, error.message)))
             .boxed()
     }
 
@@ -135,24 +130,19 @@ impl Orphans {
     }
 
     /// Calls another member. One that refuses the call, as followers do, contributes no rows.
-    fn request_orphans(
-        &self,
-        peer: PeerId,
-        peername: String,
-        wanted: Wanted,
-    ) -> BoxStream<'static, Result<Orphan, String>> {
-        let argument = wire::orphan::encode_wanted(&wanted);
+    fn request_orphans(&self, peer: PeerId, peername: String, wanted: Wanted) -> Items<Orphan> {
         let replies = self
             .members
-            .request_list(peer, Call::Orphans, vec![argument])
+            .send_stream(peer, ListOrphans(wanted))
             .filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
 
         let rows = replies.map(move |reply| match reply {
-            Ok(reply) => {
-                wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
-            }
-            Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
-            Err(cause) => Err(cause.to_string()),
+            Ok(row) => Ok(Orphan {
+                peername: peername.clone(),
+                ..row
+            }),
+            Err(rpc::Error::Server(_)) => Err(Error::internal(UNSUPPORTED_BY_GO_PEER)),
+            Err(cause) => Err(Error::internal(cause)),
         });
         rows.boxed()
     }

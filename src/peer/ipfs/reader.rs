@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_api::{self as api, CONTENT_DENIED, Items};
+use cluster_api::{self as api, CONTENT_DENIED, Code, Items};
 use cluster_types::go::query::path_escape_raw;
 use cluster_types::go::time::Time;
 use cluster_types::{Block, Cid, ContentEntry, ContentFormat, ContentPath, FileKind, byte_text};
@@ -20,7 +20,7 @@ use ipld::read::car::{self, ExportScope, ExportSpec};
 use ipld::read::directory::Entries;
 use ipld::read::path::{self, Namespace, Path};
 use ipld::read::walk::MAX_VISITED;
-use ipld::read::{BlockSource, Error, Filter, Source, tar, tree, unixfs, zip};
+use ipld::read::{BlockSource, Error, Filter, Missing, Source, tar, tree, unixfs, zip};
 use macros::outline_futures;
 
 /// Number of entries of a directory, or of listed blocks, that are read at a time.
@@ -75,10 +75,7 @@ impl Reader {
         let resolved = path::resolve(&source, &path).await?;
         source.enter_resolved(&path, &resolved).await?;
         if !resolved.remainder.is_empty() {
-            return Err(Error::NoPath(format!(
-                "the path ends at a value inside the block {}",
-                resolved.cid
-            )));
+            return Err(Error::NoPath(Missing::InsideBlock(resolved.cid)));
         }
         Ok((source, resolved.cid))
     }
@@ -163,7 +160,7 @@ impl Reader {
         match format {
             ContentFormat::File { offset, length } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
-                entry.require_file().map_err(api::Error::bad_request)?;
+                entry.require_file()?;
                 let end = length.map_or(entry.size, |length| {
                     offset.saturating_add(length).min(entry.size)
                 });
@@ -172,7 +169,7 @@ impl Reader {
             ContentFormat::Tar { name: root_name } => {
                 let entry = describe(&source, cid, &name).await.map_err(api_error)?;
                 if entry.kind == FileKind::Other {
-                    entry.require_file().map_err(api::Error::bad_request)?;
+                    entry.require_file()?;
                 }
 
                 let entry = unixfs::stat(&source, cid).await.map_err(api_error)?;
@@ -321,12 +318,12 @@ fn items<T>(items: impl Stream<Item = Result<T, Error>> + Send + 'static) -> Ite
 }
 
 fn api_error(cause: Error) -> api::Error {
-    let not_found = |message| api::Error::absent(message);
     match cause {
-        Error::NotFound(cid) => not_found(format!("no online peer has the block {cid}")),
-        Error::NoPath(message) => not_found(message),
-        Error::BadPath(_) => api::Error::bad_request(cause.to_string()),
-        Error::Denied => not_found(CONTENT_DENIED.to_owned()),
-        _ => api::Error::internal(cause.to_string()),
+        Error::NotFound(cid) => api::Error::absent(format!("no online peer has the block {cid}")),
+        Error::NoPath(link @ Missing::Link { .. }) => api::Error::new(Code::NoPath, link),
+        Error::NoPath(missing) => api::Error::absent(missing),
+        Error::BadPath(_) => api::Error::bad_request(cause),
+        Error::Denied => api::Error::new(Code::Denied, CONTENT_DENIED),
+        _ => api::Error::internal(cause),
     }
 }

@@ -31,7 +31,7 @@ const GATE_TIMEOUT: Duration = Duration::from_secs(10);
 type Collected = (RepoGc, KeptBlocks);
 
 /// Operations on the repositories of the members' IPFS daemons.
-pub(crate) struct Repos {
+pub struct Repos {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -41,7 +41,7 @@ pub(crate) struct Repos {
     health: Arc<Health>,
     hooks: WeakHooks,
     /// Shared with the embedded node, which also starts collections by itself.
-    pub(crate) gate: Arc<CollectionGate>,
+    pub gate: Arc<CollectionGate>,
 }
 
 impl Repos {
@@ -66,7 +66,7 @@ impl Repos {
 
     /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of
     /// untrusted members in parallel. A member's failure is reported in its row of the response.
-    pub(crate) async fn repo_gc(&self, local: bool) -> Result<GcReport> {
+    pub async fn repo_gc(&self, local: bool) -> Result<GcReport> {
         let mut report = GcReport::default();
         if local {
             add_row(&mut report, self.gc_local().await?);
@@ -92,7 +92,12 @@ impl Repos {
         let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
 
         for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
-            let failed = |error| (self.failed_gc_row(peer, error), KeptBlocks::default());
+            let failed = |error: Error| {
+                (
+                    self.failed_gc_row(peer, error.message),
+                    KeptBlocks::default(),
+                )
+            };
             add_row(&mut report, collected.unwrap_or_else(failed));
         }
 
@@ -101,7 +106,7 @@ impl Repos {
     }
 
     /// Like [`Self::repo_gc`], and reports by how much each repository has shrunk.
-    pub(crate) async fn repo_gc_with_sizes(&self, local: bool) -> Result<GcReport> {
+    pub async fn repo_gc_with_sizes(&self, local: bool) -> Result<GcReport> {
         let peers = if local {
             vec![self.peer]
         } else {
@@ -158,9 +163,9 @@ impl Repos {
 
     /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses
     /// the call.
-    async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<Collected, String>)> {
+    async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<Collected>)> {
         if peer == self.peer {
-            return Some((peer, self.gc_local().await.map_err(|cause| cause.message)));
+            return Some((peer, self.gc_local().await));
         }
 
         match self.gc_remote(peer).await {
@@ -168,7 +173,7 @@ impl Repos {
                 debug!(target: "cluster", %peer, "{cause}");
                 None
             }
-            collected => Some((peer, collected.map_err(|cause| cause.to_string()))),
+            collected => Some((peer, collected.map_err(Error::internal))),
         }
     }
 
@@ -230,7 +235,7 @@ impl Repos {
 
     /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails
     /// only if all of them do.
-    pub(crate) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
+    pub async fn repo_stat(&self) -> Result<IpfsRepoStat> {
         let members = self.membership.roster().await?.present;
         let requests = members
             .into_iter()
@@ -263,25 +268,14 @@ impl Repos {
         }
     }
 
-    async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat, String> {
+    async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat> {
         if peer == self.peer {
-            return self
-                .ipfs
-                .repo_stat()
-                .await
-                .map_err(|cause| cause.to_string());
+            return self.ipfs.repo_stat().await.map_err(Error::internal);
         }
 
-        let requests = async {
-            let reply = self
-                .members
-                .request(peer, Call::RepoStat, NOTHING, None)
-                .await?;
-            Ok(wire::gc::decode_stat(&reply)?.stat)
-        };
-        requests
-            .await
-            .map_err(|cause: rpc::Error| cause.to_string())
+        let reply = self.members.request(peer, Call::RepoStat, NOTHING, None);
+        let reply = reply.await.map_err(Error::internal)?;
+        Ok(wire::gc::decode_stat(&reply).map_err(Error::internal)?.stat)
     }
 }
 

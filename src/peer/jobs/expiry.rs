@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use cluster_api::Error;
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -71,13 +72,13 @@ impl Expiry {
         }
     }
 
-    async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
+    async fn try_unpin_expired(&self, now: Time) -> Result<(), Error> {
         let shared = self.reader.with_metadata(REVIEW_KEY, REVIEW_EXPIRY);
         let waiting = self.reader.with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
         let mut pins = self.reader.expired(now).chain(shared).chain(waiting);
         let mut cached_quorum = None;
 
-        while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
+        while let Some(listed) = pins.try_next().await? {
             // The parts of a sharded pin are skipped here, because they are unpinned together with
             // its root (the meta pin).
             if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag)
@@ -117,7 +118,7 @@ impl Expiry {
 }
 
 impl Quorum {
-    async fn gather(expiry: &Expiry) -> Result<Self, String> {
+    async fn gather(expiry: &Expiry) -> Result<Self, Error> {
         let membership = expiry.placement.membership();
         membership.refresh().await;
 
@@ -128,16 +129,17 @@ impl Quorum {
                 || membership.offline_for(peer) >= Some(COUNTED_WHILE_OFFLINE);
             !membership.is_missing(peer) || !is_retired
         });
-        let required = Box::pin(expiry.sync.require_among(PinsetUse::Expire, &others)).await;
-        required.map_err(|cause| cause.message)?;
+        Box::pin(expiry.sync.require_among(PinsetUse::Expire, &others)).await?;
         others.retain(|peer| membership.agrees_on_time(peer));
 
         let mut differing = HashSet::new();
         for peer in &others {
             let compared = tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer))
                 .await
-                .map_err(|_| format!("{peer} does not respond"))?
-                .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?;
+                .map_err(|_| Error::internal(format!("{peer} does not respond")))?
+                .map_err(|cause| {
+                    Error::internal(format!("comparing the pinset with {peer}: {cause}"))
+                })?;
             // Comparing pinsets yields `None` for a Go peer, which does not support the comparison.
             differing.extend(compared.into_iter().flatten());
         }

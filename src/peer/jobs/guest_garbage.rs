@@ -9,13 +9,14 @@ use std::time::Duration;
 use cluster_api::Result;
 use cluster_types::{Party, PeerId};
 use futures::future::join_all;
+use net::rpc::{Encoding, Method, Request};
 use store::meta::QUOTA_GARBAGE;
 use store::{Kv, Table, kv};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
 use crate::handles::Handles;
-use crate::ipfs::daemons::{Daemons, GUEST_GARBAGE_QUERY};
+use crate::ipfs::daemons::Daemons;
 use crate::ipfs::repos::Repos;
 use crate::membership::members::REQUEST_TIMEOUT;
 use crate::quotas::{GarbageCounts, Quotas};
@@ -31,6 +32,16 @@ const IDLE_FACTOR: u32 = 10;
 
 /// How long the other peers may protect the blocks of an upload that gets no pin.
 const RECEIVED_BLOCKS_LIFETIME: Duration = Duration::from_mins(11);
+
+/// Says that guests have left blocks in a peer's daemon, which the peer then collects.
+#[derive(Default)]
+struct CollectGarbage;
+
+impl Request for CollectGarbage {
+    type Reply = ();
+    const METHOD: Method = Method::command("repo/guest-garbage");
+    const ENCODING: Encoding<Self> = Encoding::<Self>::BARE_COMMAND;
+}
 
 /// The job that keeps the garbage of each guest within her quota.
 pub(crate) struct GuestGarbage {
@@ -64,6 +75,12 @@ impl GuestGarbage {
             excess_since: HashMap::new(),
         };
         this.quotas.restore_garbage(&this.saved);
+        handles
+            .calls
+            .serve(&this.quotas, |quotas, CollectGarbage| async move {
+                quotas.request_collection();
+                Ok(())
+            });
 
         let tasks = &handles.tasks;
         tasks.spawn_until_stopped("collecting guests' garbage", Box::pin(this.run()));
@@ -136,8 +153,12 @@ impl GuestGarbage {
 
     /// A peer that misses the request deletes the blocks in its next collection.
     async fn ask(&self, peer: PeerId) {
-        let asked = Box::pin(self.daemons.short_output(peer, GUEST_GARBAGE_QUERY));
-        if !matches!(timeout(REQUEST_TIMEOUT, asked).await, Ok(Ok(Ok(_)))) {
+        if peer == self.peer {
+            return self.quotas.request_collection();
+        }
+
+        let asked = Box::pin(self.daemons.ask(peer, CollectGarbage));
+        if !matches!(timeout(REQUEST_TIMEOUT, asked).await, Ok(Ok(()))) {
             debug!(target: "cluster", %peer, "the peer was not told to collect guests' garbage");
         }
     }

@@ -23,7 +23,7 @@ const MAX_ALERTS: usize = 1000;
 const MAX_UNTRUSTED_ALERTS: usize = 256;
 
 /// Keeps the recent alerts in memory.
-pub(crate) struct Alerts {
+pub struct Alerts {
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
     feed: Feed,
@@ -109,7 +109,7 @@ impl Alerts {
     }
 
     /// Returns the recorded alerts, newest first.
-    pub(crate) fn alerts(&self) -> Vec<Alert> {
+    pub fn alerts(&self) -> Vec<Alert> {
         self.history.lock().iter().rev().cloned().collect()
     }
 }

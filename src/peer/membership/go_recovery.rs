@@ -93,7 +93,7 @@ impl GoRecovery {
         let filter = wire::status::encode_filter(TrackerStatus::UNEXPECTEDLY_UNPINNED);
         let mut rows = self
             .members
-            .request_list(peer, Call::StatusAll, vec![filter]);
+            .request_list(peer, Call::StatusAll.method(), vec![filter]);
 
         let mut lost = Vec::new();
         while let Some(row) = rows.try_next().await?

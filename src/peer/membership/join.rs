@@ -32,7 +32,7 @@ const MAX_LOGGED: usize = 32;
 const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Joins a cluster through bootstrap addresses.
-pub(crate) struct Joiner {
+pub struct Joiner {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -75,7 +75,7 @@ impl Joiner {
 
     /// Starts the task that joins through the first address that works. It retries until this peer
     /// has joined a cluster.
-    pub(crate) fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
+    pub fn join_in_background(self: &Arc<Self>, mut addrs: Vec<Multiaddr>) {
         for addr in &addrs {
             info!(target: "service", routine = true, "Bootstrapping to {addr}");
         }

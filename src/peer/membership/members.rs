@@ -11,10 +11,11 @@ use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id,
 };
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, future, stream};
 use members::Roster;
 use net::monitor::Monitor;
-use net::rpc::{Call, Replies};
+use net::rpc::{Call, Method, Replies, Request};
 use net::{SharedNetwork, rpc};
 use placement::Placement;
 use serde::Deserialize;
@@ -24,10 +25,11 @@ use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
 use super::PING;
 use crate::handles::Handles;
+use crate::reports::diagnostics::Explain;
 
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in
 /// three places.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A peer counts as offline if no ping from it has arrived within this many local ping intervals.
 /// Ping expiry alone is not enough, because the pings of a peer whose clock is far ahead never
@@ -115,7 +117,7 @@ fn limit_replies(replies: Replies, max_rows: usize) -> Replies {
 }
 
 /// Sends requests to other members and reads their last pings.
-pub(crate) struct MemberClient {
+pub struct MemberClient {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -158,7 +160,7 @@ impl MemberClient {
     }
 
     /// Returns the names or IDs of the absent members.
-    pub(crate) async fn absent_names(&self) -> Vec<String> {
+    pub async fn absent_names(&self) -> Vec<String> {
         // Only Raft can fail to list its members, and it leaves out none.
         let Ok(roster) = self.roster().await else {
             return Vec::new();
@@ -172,12 +174,12 @@ impl MemberClient {
             .collect()
     }
 
-    pub(crate) fn is_connected(&self, peer: &PeerId) -> bool {
+    pub fn is_connected(&self, peer: &PeerId) -> bool {
         self.rpc.is_connected(peer)
     }
 
     /// Returns whether a peer's protocols show that it is a Go peer. A Raft cluster has none.
-    pub(crate) fn is_go_peer(&self, peer: &PeerId) -> bool {
+    pub fn is_go_peer(&self, peer: &PeerId) -> bool {
         self.consensus.kind() == "crdt"
             && self.network.speaks(peer, rpc::PROTOCOL)
             && !self.network.speaks(peer, SNAPSHOT_PROTOCOL)
@@ -236,17 +238,24 @@ impl MemberClient {
         cid: Cid,
         limit: Duration,
     ) -> Option<(u64, Option<u64>)> {
-        let argument = wire::msgpack::Writer::one(|out| out.cid(&cid));
-        let request = self.request(peer, Call::Why, &argument, Some(limit));
-        let reply = request.await.ok()?;
-
-        let n_blocks = wire::why::decode(&reply, peer).ok()?.blocks?;
-        let n_bytes = wire::why::decode_bytes(&reply).ok()?;
-        Some((n_blocks, n_bytes))
+        let (known, n_bytes) = self.send(peer, &Explain(cid), Some(limit)).await.ok()?;
+        Some((known.blocks?, n_bytes))
     }
 
     /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as
     /// its pings arrive, and an untrusted member has [`REQUEST_TIMEOUT`].
+    pub async fn send<R: Request>(
+        &self,
+        peer: PeerId,
+        request: &R,
+        limit: Option<Duration>,
+    ) -> Result<R::Reply, rpc::Error> {
+        const { assert!(!R::METHOD.has_many_replies()) };
+        let reply = self.exchange(peer, R::METHOD, request.to_argument(), limit);
+        request.read_reply(&reply.await?, peer)
+    }
+
+    /// Like [`Self::send`], for a method of Go.
     pub(crate) async fn request(
         &self,
         peer: PeerId,
@@ -254,11 +263,22 @@ impl MemberClient {
         argument: &[u8],
         limit: Option<Duration>,
     ) -> Result<Bytes, rpc::Error> {
+        self.exchange(peer, *call.method(), argument.to_vec(), limit)
+            .await
+    }
+
+    async fn exchange(
+        &self,
+        peer: PeerId,
+        method: Method,
+        argument: Vec<u8>,
+        limit: Option<Duration>,
+    ) -> Result<Bytes, rpc::Error> {
         let limit =
             limit.or_else(|| (!self.consensus.is_trusted(&peer)).then_some(REQUEST_TIMEOUT));
         tokio::select! {
             biased;
-            reply = self.rpc.call(peer, call, argument.to_vec(), limit) => reply,
+            reply = self.rpc.exchange(peer, method, argument, limit) => reply,
             () = self.wait_until_offline(&peer), if limit.is_none() => Err(rpc::Error::Gone),
         }
     }
@@ -266,14 +286,25 @@ impl MemberClient {
     /// Requests a list with one row per pin from a member. A trusted member has no timeout as long
     /// as its pings arrive. An untrusted member must stay within a [`WaitBudget`], and cannot send
     /// many more rows than there are pins.
+    pub(crate) fn send_stream<R: Request>(
+        self: &Arc<Self>,
+        peer: PeerId,
+        request: R,
+    ) -> BoxStream<'static, Result<R::Reply, rpc::Error>> {
+        const { assert!(R::METHOD.has_many_replies()) };
+        let replies = self.request_list(peer, &R::METHOD, vec![request.to_argument()]);
+        Box::pin(replies.map(move |reply| request.read_reply(&reply?, peer)))
+    }
+
+    /// Like [`Self::send_stream`], with encoded messages.
     pub(crate) fn request_list(
         self: &Arc<Self>,
         peer: PeerId,
-        call: Call,
+        method: &Method,
         arguments: Vec<Vec<u8>>,
     ) -> Replies {
         let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
-        let replies = self.rpc.stream(peer, call, arguments);
+        let replies = self.rpc.open_stream(peer, *method, arguments);
 
         if !self.consensus.is_trusted(&peer) {
             return limit_replies(replies, self.max_rows(&peer));
@@ -347,7 +378,7 @@ impl MemberClient {
     }
 
     /// Returns the IPFS daemons of the other online members to which a pin is allocated.
-    pub(crate) fn daemons_holding(&self, cid: &Cid) -> Vec<PeerId> {
+    pub fn daemons_holding(&self, cid: &Cid) -> Vec<PeerId> {
         // A failed read only costs the preference for these daemons.
         let Ok(Some(pin)) = self.consensus.pinset().get(cid) else {
             return Vec::new();
@@ -368,7 +399,7 @@ impl MemberClient {
     }
 
     /// Returns each other online member with its IPFS daemon, and whether the member is trusted.
-    pub(crate) fn daemons_by_member(&self) -> Vec<(PeerId, net::Contact, bool)> {
+    pub fn daemons_by_member(&self) -> Vec<(PeerId, net::Contact, bool)> {
         let pings = self.monitor.latest_valid(PING).into_iter();
         pings
             .filter_map(|ping| {
@@ -386,7 +417,7 @@ impl MemberClient {
     }
 
     /// Returns the contents of a peer's last ping, or empty values if there is none.
-    pub(crate) fn last_ping(&self, peer: &PeerId) -> Ping {
+    pub fn last_ping(&self, peer: &PeerId) -> Ping {
         let metric = self.monitor.latest_of(PING, peer);
         metric
             .map(|metric| Ping::parse(&metric.value))
@@ -396,7 +427,7 @@ impl MemberClient {
 
 /// The parsed value of a `ping` metric.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ping {
+pub struct Ping {
     pub(crate) peer_name: String,
     pub(crate) ipfs_id: Option<PeerId>,
     pub(crate) ipfs_addresses: Vec<Multiaddr>,

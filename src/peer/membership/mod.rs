@@ -6,9 +6,9 @@ pub(super) mod connector;
 pub(super) mod go_recovery;
 pub(super) mod join;
 mod lower_cluster;
-pub(super) mod members;
+pub mod members;
 pub(super) mod peers;
 pub(super) mod publisher;
-pub(super) mod removal;
+pub mod removal;
 
-pub(super) use net::monitor::PING;
+pub use net::monitor::PING;

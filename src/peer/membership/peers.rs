@@ -39,7 +39,7 @@ struct Connections {
 }
 
 /// Describes this peer and the other members, and adds members.
-pub(crate) struct PeerDirectory {
+pub struct PeerDirectory {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -64,7 +64,7 @@ impl PeerDirectory {
 
     /// Describes this peer and its IPFS daemon. If the daemon does not respond, `ipfs.error` has
     /// the reason.
-    pub(crate) async fn id(&self) -> Id {
+    pub async fn id(&self) -> Id {
         let ipfs = match self.ipfs.id().await {
             Ok(id) => id,
             Err(cause) => IpfsId {
@@ -110,7 +110,7 @@ impl PeerDirectory {
 
     /// Lists every member's description of itself, in the order the responses arrive. A member that
     /// does not respond gets a row with the error, and a member that refuses the call is left out.
-    pub(crate) fn peers(self: &Arc<Self>) -> Items<Id> {
+    pub fn peers(self: &Arc<Self>) -> Items<Id> {
         let this = Arc::clone(self);
         let responses = async move {
             let members = this.consensus.peers().await.unwrap_or_else(|cause| {
@@ -166,7 +166,7 @@ impl PeerDirectory {
     }
 
     /// Adds a peer to the cluster and returns its description of itself.
-    pub(crate) async fn peer_add(&self, peer: PeerId) -> Result<Id> {
+    pub async fn peer_add(&self, peer: PeerId) -> Result<Id> {
         self.consensus
             .add_peer(peer)
             .await
@@ -200,7 +200,7 @@ impl PeerDirectory {
 
     /// Builds the connection graph of the cluster peers and of their IPFS daemons. A member's
     /// daemon is included only if that member lists itself among its peers.
-    pub(crate) async fn connect_graph(self: &Arc<Self>) -> Result<ConnectGraph> {
+    pub async fn connect_graph(self: &Arc<Self>) -> Result<ConnectGraph> {
         let mut graph = ConnectGraph {
             cluster_id: self.peer,
             id_to_peername: Default::default(),

@@ -31,13 +31,13 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a removal does if a working member has blocks of a pin that no other member has.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LastBlocks {
+pub enum LastBlocks {
     Keep,
     GiveUp,
 }
 
 /// Removes members from the cluster.
-pub(crate) struct PeerRemoval {
+pub struct PeerRemoval {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -70,7 +70,7 @@ impl PeerRemoval {
 
     /// Removes a member. If the consensus manages membership, as Raft does, the consensus removes
     /// it. Otherwise only an offline member can be removed, and all peers are told to forget it.
-    pub(crate) async fn peer_rm(&self, peer: PeerId, last_blocks: LastBlocks) -> Result<()> {
+    pub async fn peer_rm(&self, peer: PeerId, last_blocks: LastBlocks) -> Result<()> {
         if self.consensus.can_remove() || !self.is_removable_in_crdt(&peer) {
             return self.remove_local(peer, last_blocks).await;
         }
@@ -156,7 +156,7 @@ impl PeerRemoval {
 
     /// Lists the pins of which the member with this name or id may have the last whole copy, for a
     /// client that is about to remove it.
-    pub(crate) fn last_replicas(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
+    pub fn last_replicas(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
         let this = Arc::clone(self);
         let pins = async move {
             refuse_follower(&this.config)?;

@@ -36,7 +36,7 @@ const METRICS_POLL_EVERY: Duration = Duration::from_millis(20);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Chooses the peers that a pin is allocated to.
-pub(crate) struct PinAllocator {
+pub struct PinAllocator {
     peer: PeerId,
     config: Arc<config::Cluster>,
     allocate_by: Vec<String>,
@@ -142,7 +142,7 @@ impl PinAllocator {
 
     /// Returns the peers that a pin is allocated to. For a pin that is replicated everywhere, these
     /// are the trusted members.
-    pub(crate) fn possible_holders(&self, pin: &Pin) -> Vec<PeerId> {
+    pub fn possible_holders(&self, pin: &Pin) -> Vec<PeerId> {
         if pin.is_pin_everywhere() {
             self.placement.membership().members()
         } else {
@@ -261,7 +261,7 @@ impl PinAllocator {
     /// Chooses the destinations for the blocks of an upload: the peers that a pin with these
     /// options would get, or all live peers if it is pinned everywhere. The `excluded` peers are
     /// not chosen.
-    pub(crate) async fn allocate_blocks(
+    pub async fn allocate_blocks(
         &self,
         options: &PinOptions,
         excluded: &[PeerId],
@@ -337,7 +337,7 @@ impl PinAllocator {
 
     /// Replaces those destinations of an upload that cannot be reached, if other peers can take
     /// their places. The metrics of a peer stay valid for a while after it has stopped.
-    pub(crate) async fn replace_unreachable(
+    pub async fn replace_unreachable(
         &self,
         mut chosen: Vec<PeerId>,
         options: &PinOptions,

@@ -38,9 +38,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of bytes of backup lines that are passed to the connection in one batch.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// What a backup may lack although a majority has confirmed it, or else a sentence that says why it
-/// is unconfirmed.
-type Confirmation = Result<Gaps, String>;
+/// What a backup may lack although a majority has confirmed it, or else why it is unconfirmed.
+type Confirmation = Result<Gaps>;
 
 /// The peers whose changes a confirmed backup may lack.
 struct Gaps {
@@ -53,7 +52,7 @@ struct Gaps {
 }
 
 /// Streams backups of the pinset.
-pub(crate) struct Backups {
+pub struct Backups {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
@@ -87,7 +86,7 @@ impl Backups {
         })
     }
 
-    pub(crate) fn backup(self: &Arc<Self>) -> Items<Line> {
+    pub fn backup(self: &Arc<Self>) -> Items<Line> {
         let this = Arc::clone(self);
         with_memory(&self.slots, BACKUP_BYTES, move || {
             let memory = this.list_memory.clone();
@@ -104,14 +103,12 @@ impl Backups {
 
         let mfs = self.placement.wait_for_mfs_pins().await;
         let confirmation = match timeout(CONFIRM_TIMEOUT, self.confirm_current()).await {
-            Ok(Ok(gaps)) => mfs
-                .map(|unread_mfs| Gaps { unread_mfs, ..gaps })
-                .map_err(|cause| cause.message),
+            Ok(Ok(gaps)) => mfs.map(|unread_mfs| Gaps { unread_mfs, ..gaps }),
             Ok(Err(cause)) => Err(cause),
-            Err(_elapsed) => Err(format!(
+            Err(_elapsed) => Err(Error::internal(format!(
                 "no confirmation from the cluster within {} s",
                 CONFIRM_TIMEOUT.as_secs()
-            )),
+            ))),
         };
 
         self.records.flush().await;
@@ -149,9 +146,8 @@ impl Backups {
             tokio::join!(self.sync.catch_up(), majority, self.sync.untrusted_heads());
         let prepared = self.consensus.prepare_backup().await;
 
-        prepared.map_err(|cause| cause.to_string())?;
-        let silent = may_confirm.and(caught_up).and(confirmed);
-        let silent = silent.map_err(|cause| cause.message)?;
+        prepared.map_err(Error::internal)?;
+        let silent = may_confirm.and(caught_up).and(confirmed)?;
 
         let ignored = untrusted
             .into_iter()

@@ -1,11 +1,11 @@
 //! The pinset: reading it, allocating its pins, counting their replicas, and making backups.
 
-pub(super) mod allocate;
+pub mod allocate;
 pub(super) mod backup;
 pub(super) mod choices;
 pub(super) mod claim_placement;
-pub(super) mod parts;
+pub mod parts;
 pub(super) mod pinset_watch;
-pub(super) mod reader;
+pub mod reader;
 pub(super) mod replicas;
 pub(super) mod sharded;

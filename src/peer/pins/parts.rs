@@ -269,7 +269,7 @@ async fn edit_parts(
 }
 
 /// Writes some parts of a sharded pin again. Those that the pinset lacks follow from the root.
-pub(crate) async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Result<()> {
+pub async fn keep(writer: &PinWriter, root: &Pin, parts: Vec<Cid>) -> Result<()> {
     // The cluster DAG comes first, because it tells whose parts they are if the root is never
     // written.
     for cid in parts.into_iter().rev() {

@@ -31,7 +31,7 @@ const N_LOOKUP_COPIES: u64 = 16;
 const FREE_LOOKUP_BYTES: u64 = 256 << 10;
 
 /// Read access to the pinset.
-pub(crate) struct PinReader {
+pub struct PinReader {
     consensus: Arc<dyn Consensus>,
     list_memory: Memory,
     memory: Memory,
@@ -47,7 +47,7 @@ impl PinReader {
     }
 
     /// Waits until the current request may hold some of these pins, and returns how many at a time.
-    pub(crate) async fn admit(&self, cids: &[Cid]) -> usize {
+    pub async fn admit(&self, cids: &[Cid]) -> usize {
         if !self.memory.is_limited() {
             return cids.len().max(1);
         }
@@ -67,7 +67,7 @@ impl PinReader {
 
     /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without
     /// a quorum.
-    pub(crate) async fn read_barrier(&self) -> Result<()> {
+    pub async fn read_barrier(&self) -> Result<()> {
         self.consensus.read_barrier().await.map_err(Error::internal)
     }
 
@@ -80,7 +80,7 @@ impl PinReader {
 
     /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits
     /// in a CRDT batch.
-    pub(crate) async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
+    pub async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.consensus
             .refresh_pin(cid)
             .await
@@ -90,7 +90,7 @@ impl PinReader {
 
     /// Reads a pin from this peer's copy of the pinset, after committing a write of the CID that
     /// waits in a CRDT batch.
-    pub(crate) async fn get_submitted(&self, cid: &Cid) -> Result<Option<Pin>> {
+    pub async fn get_submitted(&self, cid: &Cid) -> Result<Option<Pin>> {
         match self.consensus.kind() {
             "crdt" => self.get_fresh(cid).await,
             _ => self.get_local(cid),
@@ -98,7 +98,7 @@ impl PinReader {
     }
 
     /// Streams the pins that have a metadata entry.
-    pub(crate) fn with_metadata(&self, key: &str, value: &str) -> Items<Pin> {
+    pub fn with_metadata(&self, key: &str, value: &str) -> Items<Pin> {
         let query = PinQuery {
             metadata: [(key.to_owned(), value.to_owned())].into(),
             ..PinQuery::default()
@@ -116,7 +116,7 @@ impl PinReader {
     }
 
     /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
-    pub(crate) async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
+    pub async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
         Ok(self
             .get_current(cid)
             .await?
@@ -125,19 +125,19 @@ impl PinReader {
     }
 
     /// Reads a pin from this peer's copy of the pinset, which may be outdated.
-    pub(crate) fn get_local(&self, cid: &Cid) -> Result<Option<Pin>> {
+    pub fn get_local(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.consensus.pinset().get(cid).map_err(Error::internal)
     }
 
     /// Streams the pins of the given types. Waits first until the memory budget for list responses
     /// allows another one.
-    pub(crate) fn allocations(&self, types: PinTypes) -> Items<Pin> {
+    pub fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pins = self.consensus.pinset().of_types(types);
         self.within_budget(pins.map_err(Error::internal).boxed())
     }
 
     /// Like [`Self::allocations`], for the pins after a cursor that may have a metadata key.
-    pub(crate) fn with_key(&self, key: String, after: Option<state::Cursor>) -> Items<Pin> {
+    pub fn with_key(&self, key: String, after: Option<state::Cursor>) -> Items<Pin> {
         let pages = self.consensus.pinset().pages_with_key(key, after);
         let pins = pages
             .map_err(Error::internal)
@@ -153,12 +153,12 @@ impl PinReader {
 
     /// Returns one page of a query's results. It uses the index, or scans the whole pinset while
     /// the index is being built.
-    pub(crate) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
+    pub async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
         self.find_files(query.into()).await
     }
 
     /// Like [`Self::find_pins`], with conditions on the size, kind and file name.
-    pub(crate) async fn find_files(&self, query: FileQuery) -> Result<Page<Pin>> {
+    pub async fn find_files(&self, query: FileQuery) -> Result<Page<Pin>> {
         let n_bytes = query
             .pins
             .limit

@@ -26,7 +26,7 @@ const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEFTOVER_BACKOFF: Policy = Policy::new(Duration::from_millis(5), Duration::from_millis(200));
 
 /// Counts the replicas of whole and of sharded pins.
-pub(crate) struct ReplicaCounter {
+pub struct ReplicaCounter {
     placement: Placement,
     reader: Arc<PinReader>,
     shards: Arc<ShardedPins>,
@@ -69,13 +69,13 @@ impl ReplicaCounter {
     }
 
     /// Returns whether a pin has any replica.
-    pub(crate) async fn is_stored(&self, pin: &Pin) -> bool {
+    pub async fn is_stored(&self, pin: &Pin) -> bool {
         self.suffice(pin, Intent::Observe, Some(1)).await
     }
 
     /// Waits briefly until the blocks that a removed pin has left behind are a replica again, which
     /// can be verified. A replica that takes longer is left to the scrub.
-    pub(crate) async fn wait_for_leftovers(&self, pin: &Pin) {
+    pub async fn wait_for_leftovers(&self, pin: &Pin) {
         let stored = async {
             let mut backoff = LEFTOVER_BACKOFF.start();
             loop {
@@ -90,7 +90,7 @@ impl ReplicaCounter {
 
     /// Returns whether the release rule is satisfied with the replicas of a pin, or with those of
     /// each of its shards. Without `n_replicas`, the pin needs its minimum.
-    pub(crate) fn suffice<'a>(
+    pub fn suffice<'a>(
         &'a self,
         pin: &'a Pin,
         intent: Intent,
@@ -164,11 +164,7 @@ impl ReplicaCounter {
 
     /// Like [`Self::count`] for a few dozen CIDs at most, with one request to each peer. CIDs
     /// without a pin are left out.
-    pub(crate) async fn count_all(
-        &self,
-        cids: &[Cid],
-        purpose: Purpose,
-    ) -> Result<Vec<ReplicaCount>> {
+    pub async fn count_all(&self, cids: &[Cid], purpose: Purpose) -> Result<Vec<ReplicaCount>> {
         let mut pins = Vec::new();
         for cid in cids {
             pins.extend(match self.reader.get_local(cid)? {
@@ -192,7 +188,7 @@ impl ReplicaCounter {
 
     /// Like [`Self::count`] for a report, from statuses that have just been listed. Those do not
     /// tell a lost replica from a first download.
-    pub(crate) async fn count_listed(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
+    pub async fn count_listed(&self, pin: &Pin, info: &GlobalPinInfo) -> ReplicaCount {
         match pin.pin_type {
             PinType::Meta => self.count_shards(pin, Purpose::Report).await,
             _ => self.placement.count_listed(pin, info),

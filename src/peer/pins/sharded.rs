@@ -69,7 +69,7 @@ pub(crate) fn is_leaf_pin(part: &Cid) -> bool {
 }
 
 /// Finds the parts of sharded pins.
-pub(crate) struct ShardedPins {
+pub struct ShardedPins {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     tracker: Tracker,
@@ -114,7 +114,7 @@ impl ShardedPins {
     }
 
     /// Returns the CIDs of the shards in a cluster DAG.
-    pub(crate) async fn shards_in(&self, index: Cid) -> Result<Arc<[Cid]>> {
+    pub async fn shards_in(&self, index: Cid) -> Result<Arc<[Cid]>> {
         Ok(self.layout(index).await?.shards)
     }
 
@@ -331,7 +331,7 @@ impl ShardedPins {
     fn read_node(&self, node: Cid) -> BoxFuture<'_, Result<Vec<u8>>> {
         async move {
             let read = timeout(READ_TIMEOUT, self.read_from_any(node)).await;
-            read.unwrap_or_else(|_| Err(format!("no online daemon has {node}")))
+            read.unwrap_or(Err(ReadError::Nowhere(node)))
                 .map_err(|cause| {
                     Error::internal(format!("error reading clusterDAG block from ipfs: {cause}"))
                 })
@@ -340,13 +340,9 @@ impl ShardedPins {
     }
 
     /// Returns the block from whichever daemon has it first. The error is the local daemon's.
-    async fn read_from_any(&self, node: Cid) -> Result<Vec<u8>, String> {
+    async fn read_from_any(&self, node: Cid) -> Result<Vec<u8>, ReadError> {
         let local = async {
-            let block = self
-                .ipfs
-                .block_get(&node)
-                .await
-                .map_err(|cause| cause.to_string())?;
+            let block = self.ipfs.block_get(&node).await?;
             verified(&node, block.to_vec())
         };
         let remote = self.read_from_others(node);
@@ -399,13 +395,25 @@ pub(super) fn unknown_shards(root: &Pin, cause: &Error) -> Error {
     ))
 }
 
+/// Why an index node cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("{0}")]
+    Daemon(#[from] kubo::Error),
+    #[error("no online daemon has {0}")]
+    Nowhere(Cid),
+    #[error("the block {node} is corrupt: its data has the CID {actual}")]
+    Corrupt { node: Cid, actual: Box<Cid> },
+}
+
 /// Rejects a corrupt index node, whose links would name the wrong shards. Kubo does not verify what
 /// it reads from its disk.
-fn verified(node: &Cid, block: Vec<u8>) -> Result<Vec<u8>, String> {
+fn verified(node: &Cid, block: Vec<u8>) -> Result<Vec<u8>, ReadError> {
     match ipld::hash::verify(node, &block) {
-        Err(Some(actual)) => Err(format!(
-            "the block {node} is corrupt: its data has the CID {actual}"
-        )),
+        Err(Some(actual)) => Err(ReadError::Corrupt {
+            node: *node,
+            actual: actual.into(),
+        }),
         Ok(()) | Err(None) => Ok(block),
     }
 }
@@ -432,7 +440,7 @@ mod tests {
         let hash = *wire::crdt_pb::node_cid(&empty_map).hash();
         let node = Cid::new_v1(ipld::DAG_CBOR, hash);
 
-        assert_eq!(verified(&node, empty_map.clone()), Ok(empty_map));
+        assert_eq!(verified(&node, empty_map.clone()).unwrap(), empty_map);
         assert!(verified(&node, vec![0xa1]).is_err());
     }
 }

@@ -9,7 +9,7 @@ use ipld::read::walk::Fingerprint;
 use super::garbage::Garbage;
 
 /// What a claim of unknown size counts until it is measured. It is the usual size of a block.
-pub(crate) const PLACEHOLDER_BYTES: u64 = 256 << 10;
+pub const PLACEHOLDER_BYTES: u64 = 256 << 10;
 
 /// What the pinset says about a guest's use of one CID.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use cluster_types::{Cid, Claim, ClaimSize, Excess, Party, PeerId, Pin, PinType};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, future};
 use placement::{Placement, n_closer};
+use tokio::time::Instant;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
@@ -82,7 +83,9 @@ impl Measurer {
                 let n_own = n_running.entry(guest.clone()).or_default();
                 while *n_own < MAX_PER_GUEST
                     && running.len() < MAX_RUNNING
-                    && let Some(due) = self.quotas.with(&guest, |it| it.unmeasured.take_due())
+                    && let Some(due) = self
+                        .quotas
+                        .with(&guest, |it| it.unmeasured.take_due(Instant::now()))
                 {
                     *n_own += 1;
                     running.push(Box::pin(self.attempt(guest.clone(), due)));
@@ -107,14 +110,17 @@ impl Measurer {
     }
 
     /// Measures a claim if it is this peer's turn, and otherwise postpones it. Returns its guest.
-    async fn attempt(&self, guest: Party, (cid, n_attempts): (Cid, u32)) -> Party {
+    async fn attempt(&self, guest: Party, (cid, (), n_attempts): (Cid, (), u32)) -> Party {
         if let Err(cause) = self.measure(&guest, cid, n_attempts).await
             && !cause.is_not_found()
         {
             debug!(target: "cluster", "cannot measure {cid} for {guest} yet: {cause}");
         }
 
-        self.quotas.with(&guest, |it| it.unmeasured.postpone(cid));
+        self.quotas.with(&guest, |it| {
+            it.unmeasured
+                .postpone(&cid, |(), n| super::BACKOFF.delay(n));
+        });
         guest
     }
 

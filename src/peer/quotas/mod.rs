@@ -15,16 +15,17 @@ mod account;
 mod garbage;
 mod measurer;
 mod reservation;
-mod schedule;
 pub(crate) mod trash;
 mod walk;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_api::{Error, Result};
 use cluster_config as config;
+use cluster_types::backoff::Policy;
 use cluster_types::{
     CLAIM_PREFIX, Cid, Claim, ClaimSize, Party, PeerId, Pin, PinOptions, PinQuery, REVIEW_KEY,
     REVIEW_SUCCESSOR,
@@ -34,29 +35,34 @@ use parking_lot::Mutex;
 use state::Pinset;
 use state::consensus::Consensus;
 use tokio::sync::{Notify, OnceCell};
+use tokio::time::Instant;
 use tracing::warn;
 
-pub(crate) use self::account::PLACEHOLDER_BYTES;
+pub use self::account::PLACEHOLDER_BYTES;
 use self::account::{Account, Charge};
 use self::garbage::Collections;
 pub(crate) use self::garbage::GarbageCounts;
 pub(crate) use self::measurer::Measurer;
-pub(crate) use self::reservation::{Hold, Reservation};
-use self::schedule::Schedule;
+pub use self::reservation::Hold;
+pub(crate) use self::reservation::Reservation;
 pub(crate) use self::walk::{DagWalk, Reading};
+use crate::jobs::turns::Turns;
 use crate::tokens::Tokens;
+
+/// The pauses between the attempts to measure a claim.
+const BACKOFF: Policy = Policy::new(Duration::from_secs(5), Duration::from_mins(10));
 
 /// What this peer knows about one guest.
 #[derive(Default)]
 struct Guest {
     account: Account,
-    unmeasured: Schedule,
+    unmeasured: Turns<Cid, ()>,
     /// Set once a scan of the pinset has found all her pins.
     scanned: Arc<OnceCell<()>>,
 }
 
 /// The usage of the guests who have a quota.
-pub(crate) struct Quotas {
+pub struct Quotas {
     peer: PeerId,
     default_factors: (i64, i64),
     consensus: Arc<dyn Consensus>,
@@ -96,13 +102,13 @@ impl Quotas {
     }
 
     /// Returns a guest's quota, if she has one.
-    pub(crate) fn limit_of(&self, guest: &Party) -> Option<u64> {
+    pub fn limit_of(&self, guest: &Party) -> Option<u64> {
         self.tokens.get()?.quota_of(guest)
     }
 
     /// Begins a request of a guest for content with these options. Returns `None` if she has no
     /// quota.
-    pub(crate) async fn open(
+    pub async fn open(
         self: &Arc<Self>,
         guest: &Party,
         options: &PinOptions,
@@ -117,7 +123,7 @@ impl Quotas {
     }
 
     /// Returns what counts against a guest's quota, or `None` if she has none.
-    pub(crate) async fn usage_of(&self, guest: &Party) -> Result<Option<u64>> {
+    pub async fn usage_of(&self, guest: &Party) -> Result<Option<u64>> {
         if self.limit_of(guest).is_none() {
             return Ok(None);
         }
@@ -142,7 +148,7 @@ impl Quotas {
     }
 
     /// Records that the pin of a CID may have changed.
-    pub(crate) fn on_change(&self, cid: &Cid) {
+    pub fn on_change(&self, cid: &Cid) {
         let mut guests = self.guests.lock();
         if guests.is_empty() {
             return;
@@ -161,7 +167,7 @@ impl Quotas {
     }
 
     /// Records that many pins have changed without an event for each.
-    pub(crate) fn on_bulk_load(&self) {
+    pub fn on_bulk_load(&self) {
         for guest in self.guests.lock().values_mut() {
             guest.scanned = Arc::default();
         }
@@ -230,10 +236,12 @@ impl Quotas {
         };
         match own.filter(|claim| !is_measured(claim)) {
             Some(claim) if claim.size == ClaimSize::Pending(self.peer) => {
-                guest.unmeasured.insert(*cid, true);
+                guest.unmeasured.insert(*cid, (), None);
                 self.has_pending.notify_one();
             }
-            Some(_) => guest.unmeasured.insert(*cid, false),
+            Some(_) => guest
+                .unmeasured
+                .insert(*cid, (), Some(Instant::now() + BACKOFF.first())),
             None => guest.unmeasured.remove(cid),
         }
     }
@@ -251,7 +259,7 @@ impl Quotas {
     }
 
     /// Returns what a claim of any guest counts.
-    pub(crate) fn n_bytes_of(&self, cid: &Cid, claim: &Claim) -> u64 {
+    pub fn n_bytes_of(&self, cid: &Cid, claim: &Claim) -> u64 {
         match self.charge_of(cid, claim) {
             Charge::Known(n_bytes) => n_bytes,
             Charge::Nothing | Charge::Unknown => PLACEHOLDER_BYTES,

@@ -11,7 +11,7 @@ use super::account::{Account, PLACEHOLDER_BYTES, Unknowns};
 
 /// The bytes that one upload or measurement has brought so far. Dropping it releases them, and
 /// those that no [`Hold`] has taken count as garbage.
-pub(crate) struct Reservation {
+pub struct Reservation {
     quotas: Arc<Quotas>,
     guest: Party,
     unknowns: Unknowns,
@@ -24,12 +24,12 @@ pub(crate) struct Reservation {
 }
 
 /// Counts one CID while its claim is written. Dropping it leaves the count to the pinset.
-pub(crate) struct Hold {
+pub struct Hold {
     quotas: Arc<Quotas>,
     guest: Party,
     cid: Cid,
     /// The size that the claim must have.
-    pub(crate) size: ClaimSize,
+    pub size: ClaimSize,
 }
 
 impl Reservation {
@@ -85,7 +85,7 @@ impl Reservation {
     }
 
     /// Counts a CID with its true size. The reserved bytes are used first.
-    pub(crate) fn hold(&self, cid: Cid, n_bytes: u64) -> Result<Hold, Excess> {
+    pub fn hold(&self, cid: Cid, n_bytes: u64) -> Result<Hold, Excess> {
         self.with_account(|account| {
             let n_covered_bytes = n_bytes.min(self.n_bytes());
             if n_covered_bytes < n_bytes {
@@ -101,7 +101,7 @@ impl Reservation {
     }
 
     /// Counts a CID that this peer will measure. A new one needs only some room.
-    pub(crate) fn hold_pending(&self, cid: Cid) -> Result<Hold, Excess> {
+    pub fn hold_pending(&self, cid: Cid) -> Result<Hold, Excess> {
         self.with_account(|account| {
             let is_known = account.has(&cid);
             if !is_known {
@@ -114,7 +114,7 @@ impl Reservation {
     }
 
     /// Returns the error for the client.
-    pub(crate) fn refusal(&self, excess: Excess) -> Error {
+    pub fn refusal(&self, excess: Excess) -> Error {
         Error::over_quota(excess.describe(self.guest.id()))
     }
 

@@ -274,7 +274,7 @@ impl Audit {
 }
 
 /// Compares the pinset with the replicas that the members report.
-pub(crate) struct Auditor {
+pub struct Auditor {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -316,7 +316,7 @@ impl Auditor {
 
     /// Returns one audit row per pin. Pins that are correctly replicated are left out unless
     /// `includes_healthy` is set.
-    pub(crate) fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
+    pub fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
         if let Err(cause) = self.sync.check(PinsetUse::Read) {
             return stream::iter([Err(cause)]).boxed();
         }
@@ -390,7 +390,7 @@ impl Auditor {
     }
 
     /// Lists the pins that would have too few replicas if the member with this name or id stopped.
-    pub(crate) fn safe_to_stop(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
+    pub fn safe_to_stop(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
         let auditor = Arc::clone(self);
         let pins = async move {
             refuse_follower(&auditor.config)?;

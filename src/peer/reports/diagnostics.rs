@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Error, Items, Result};
+use cluster_types::api::failure::UNOBSERVED;
 use cluster_types::api::phrases::UNSUPPORTED_BY_GO_PEER;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -14,12 +15,13 @@ use futures::{StreamExt as _, stream};
 use members::{ABSENT, Roster};
 use net::monitor::Monitor;
 use net::rpc;
-use net::rpc::{Call, NOTHING};
+use net::rpc::{Call, Encoding, Method, NOTHING, Request};
 use placement::Placement;
 use state::consensus::Consensus;
 use tracker::Tracker;
+use wire::encoding::{cid_argument, no_argument};
 use wire::msgpack::Writer;
-use wire::why::Known;
+use wire::why::{self, Known};
 
 use crate::handles::Handles;
 use crate::membership::PING;
@@ -28,8 +30,36 @@ use crate::pins::allocate::PinAllocator;
 use crate::pins::pinset_watch::PinsetWatch;
 use crate::pins::reader::PinReader;
 
+/// Asks what a peer knows about a CID, and how many bytes of it its daemon has fetched.
+pub(crate) struct Explain(pub(crate) Cid);
+
+impl Request for Explain {
+    type Reply = (Known, Option<u64>);
+    const METHOD: Method = Method::new("PinTracker", "Why").with_pins();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| Writer::one(|out| out.cid(&request.0)),
+        read: |data| Ok(Some(Self(cid_argument(data)?))),
+        write_reply: |(known, n_bytes)| why::encode(&known, n_bytes),
+        read_reply: |_, data, from| Ok((why::decode(data, from)?, why::decode_bytes(data)?)),
+    };
+}
+
+/// Asks what a peer's daemon is working on. The reply lacks the peer's name.
+struct GetActivity;
+
+impl Request for GetActivity {
+    type Reply = Activity;
+    const METHOD: Method = Method::new("PinTracker", "Activity").with_pins();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |_| NOTHING.to_vec(),
+        read: |data| no_argument(data).map(|()| Some(Self)),
+        write_reply: |activity| wire::activity::encode(&activity),
+        read_reply: |_, data, from| wire::activity::decode(data, from, String::new()),
+    };
+}
+
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
-pub(crate) struct Diagnostics {
+pub struct Diagnostics {
     peer: PeerId,
     is_follower: bool,
     allocate_by: Vec<String>,
@@ -52,7 +82,7 @@ impl Diagnostics {
         allocator: &Arc<PinAllocator>,
         pinset_watch: &Arc<PinsetWatch>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer: handles.peer,
             is_follower: handles.config.follower_mode,
             allocate_by: handles.allocate_by.clone(),
@@ -65,7 +95,17 @@ impl Diagnostics {
             reader: Arc::clone(reader),
             allocator: Arc::clone(allocator),
             pinset_watch: Arc::clone(pinset_watch),
-        })
+        });
+
+        handles.calls.serve(&this, |this, Explain(cid)| async move {
+            Ok(this.report_for_member(&cid).await)
+        });
+        handles
+            .calls
+            .serve(&this.tracker, |tracker, GetActivity| async move {
+                Ok(tracker.activity().await)
+            });
+        this
     }
 
     /// Reports what this peer knows about a CID.
@@ -75,7 +115,7 @@ impl Diagnostics {
 
         let held = match status {
             TrackerStatus::PINNED if self.ipfs.is_unobserved(cid) => {
-                row.short.error = kubo::UNOBSERVED.into();
+                row.short.error = UNOBSERVED.into();
                 None
             }
             TrackerStatus::PINNED => Some(true),
@@ -109,25 +149,34 @@ impl Diagnostics {
         }
     }
 
-    /// Requests a member's report about a CID. A Go peer can only provide the pin status.
-    async fn request_report(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
-        let argument = Writer::one(|out| out.cid(cid));
-        let request = |call| {
-            self.members
-                .request(peer, call, &argument, Some(REQUEST_TIMEOUT))
-        };
-        match request(Call::Why).await {
-            Ok(reply) => {
-                return wire::why::decode(&reply, peer).map_err(|cause| cause.to_string());
-            }
-            Err(rpc::Error::Server(_)) => {}
-            Err(cause) => return Err(cause.to_string()),
+    async fn report_for_member(&self, cid: &Cid) -> (Known, Option<u64>) {
+        let mut report = self.local_report(cid).await;
+
+        // A follower does not reveal whether its IPFS daemon has content that the cluster did not
+        // allocate to it.
+        let is_unallocated = matches!(
+            report.row.short.status,
+            TrackerStatus::REMOTE | TrackerStatus::UNPINNED
+        );
+        if self.is_follower && is_unallocated {
+            report.held = None;
         }
 
-        let reply = request(Call::Status)
-            .await
-            .map_err(|cause| cause.to_string())?;
-        let row = wire::status::decode(&reply, peer).map_err(|cause| cause.to_string())?;
+        let n_bytes = self.ipfs.fetched_bytes(&report.row.cid);
+        (report, n_bytes)
+    }
+
+    /// Requests a member's report about a CID. A Go peer can only provide the pin status.
+    async fn request_report(&self, peer: PeerId, cid: &Cid) -> Result<Known, rpc::Error> {
+        let limit = Some(REQUEST_TIMEOUT);
+        match self.members.send(peer, &Explain(*cid), limit).await {
+            Err(rpc::Error::Server(_)) => {}
+            reply => return reply.map(|(known, _)| known),
+        }
+
+        let argument = Writer::one(|out| out.cid(cid));
+        let reply = self.members.request(peer, Call::Status, &argument, limit);
+        let row = wire::status::decode(&reply.await?, peer)?;
         let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
         Ok(Known {
             row,
@@ -156,7 +205,7 @@ impl Diagnostics {
         &self,
         peers: Vec<PeerId>,
         cid: &Cid,
-    ) -> Vec<(PeerId, Result<Known, String>)> {
+    ) -> Vec<(PeerId, Result<Known, rpc::Error>)> {
         let responses = stream::iter(peers).map(|peer| async move {
             let report = if peer == self.peer {
                 Ok(self.local_report(cid).await)
@@ -171,7 +220,7 @@ impl Diagnostics {
 
     /// Returns the progress of the members that are fetching a CID. Members that do not respond are
     /// left out.
-    pub(crate) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
+    pub async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         Ok(self
             .fetching_with_bytes(cid)
             .await?
@@ -206,7 +255,7 @@ impl Diagnostics {
 
     /// Explains the state of a CID by querying every member, and every other peer that may have
     /// it.
-    pub(crate) async fn why(&self, cid: Cid) -> Result<Why> {
+    pub async fn why(&self, cid: Cid) -> Result<Why> {
         let pin = self.reader.get_local(&cid)?;
         let roster = self.members.roster().await?;
         let members = roster.present;
@@ -268,15 +317,18 @@ impl Diagnostics {
     fn peer_row(
         &self,
         peer: PeerId,
-        report: Result<Known, String>,
+        report: Result<Known, rpc::Error>,
         pin: Option<&Pin>,
         member: bool,
     ) -> WhyPeer {
         let (short, held, next_try) = match report {
             Ok(report) => (report.row.short, report.held, report.next_try),
             Err(cause) => (
-                self.members
-                    .status_from_ping(&peer, TrackerStatus::CLUSTER_ERROR, cause),
+                self.members.status_from_ping(
+                    &peer,
+                    TrackerStatus::CLUSTER_ERROR,
+                    cause.to_string(),
+                ),
                 None,
                 None,
             ),
@@ -304,7 +356,7 @@ impl Diagnostics {
     }
 
     /// Returns the member and pin counts of the cluster, and this peer's operation counts.
-    pub(crate) async fn summary(&self) -> Result<Summary> {
+    pub async fn summary(&self) -> Result<Summary> {
         let counts = self.tracker.counts();
         Ok(Summary {
             consensus: self.consensus.kind().to_owned(),
@@ -318,7 +370,7 @@ impl Diagnostics {
     }
 
     /// Returns the activity of every member, or of the one member whose name or id is `of`.
-    pub(crate) fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
+    pub fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
         let this = Arc::clone(self);
         let responses = async move {
             let Roster { present, absent } = match this.select_members(&of).await {
@@ -369,14 +421,16 @@ impl Diagnostics {
         let name = self.placement.membership().name_of(&peer);
         let reply = self
             .members
-            .request(peer, Call::Activity, NOTHING, Some(REQUEST_TIMEOUT))
+            .send(peer, &GetActivity, Some(REQUEST_TIMEOUT))
             .await;
 
         let reason = match reply {
-            Ok(reply) => match wire::activity::decode(&reply, peer, name.clone()) {
-                Ok(activity) => return activity,
-                Err(cause) => cause.to_string(),
-            },
+            Ok(activity) => {
+                return Activity {
+                    peername: name,
+                    ..activity
+                };
+            }
             Err(rpc::Error::Server(_)) => UNSUPPORTED_BY_GO_PEER.into(),
             Err(cause) => cause.to_string(),
         };

@@ -5,10 +5,10 @@
 
 use cluster_types::{Cid, GlobalPinInfo, PeerId, Replica, TrackerStatus};
 use futures::{StreamExt as _, stream};
-use net::rpc::{self, Call};
+use net::rpc;
 use placement::Placement;
-use wire::replicas::{Position, encode_position};
 
+use crate::health::reports::GetReport;
 use crate::membership::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 
 /// The members whose status `pinned` may not stand for a replica.
@@ -59,12 +59,11 @@ impl Doubts {
 }
 
 async fn has_gap(members: &MemberClient, peer: PeerId) -> bool {
-    let position = encode_position(&Position::default());
     match members
-        .request(peer, Call::Health, &position, Some(REQUEST_TIMEOUT))
+        .send(peer, &GetReport(Vec::new()), Some(REQUEST_TIMEOUT))
         .await
     {
-        Ok(reply) => !wire::health::decode(&reply).is_ok_and(|report| report.gap.is_empty()),
+        Ok(report) => !report.gap.is_empty(),
         // A Go peer knows no more than its statuses.
         Err(rpc::Error::Server(_)) => false,
         Err(_) => true,

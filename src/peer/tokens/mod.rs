@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::task::Tasks;
-use cluster_api::{Error, ErrorKind, Result};
+use cluster_api::{Code, Error, Result};
 use cluster_types::go::quote::quote;
 use cluster_types::go::time::Time;
 use cluster_types::{
@@ -37,11 +37,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
 use wire::tokens::Record;
 
+pub use self::registry::OpenError;
 use self::registry::Registry;
 use self::revocations::Revocations;
-pub(crate) use self::set::{MAX_SHARE_BYTES, is_own_only, publishable_names};
+pub(crate) use self::set::MAX_SHARE_BYTES;
 use self::set::{MAX_TOKENS, TokenSet};
-pub(crate) use self::shares::NewShare;
+pub use self::set::{is_own_only, publishable_names};
+pub use self::shares::NewShare;
 use self::sync::Syncer;
 
 /// How long a command waits for the other peers to store its change. Replication continues after
@@ -85,7 +87,7 @@ pub struct Tokens {
 
 impl Tokens {
     /// Reads the stored tokens and starts to exchange them with other peers.
-    pub fn start(args: TokensArgs<'_>) -> Result<Self, String> {
+    pub fn start(args: TokensArgs<'_>) -> Result<Self, OpenError> {
         let TokensArgs {
             kv,
             directory,
@@ -127,11 +129,7 @@ impl Tokens {
     }
 
     /// Creates a token with the scope `own`.
-    pub(crate) async fn create_own(
-        &self,
-        request: TokenRequest,
-        creator: &str,
-    ) -> Result<CreatedToken> {
+    pub async fn create_own(&self, request: TokenRequest, creator: &str) -> Result<CreatedToken> {
         let request = TokenRequest {
             scope: cluster_types::Scope::Add,
             ..request
@@ -142,7 +140,7 @@ impl Tokens {
 
     /// Creates a token that can do nothing but publish the names in `publish`, unless there are
     /// none.
-    pub(crate) async fn create_limited(
+    pub async fn create_limited(
         &self,
         request: TokenRequest,
         publish: &[String],
@@ -215,7 +213,7 @@ impl Tokens {
     }
 
     /// Revokes the token with this id or secret, or else every token with this name.
-    pub(crate) async fn revoke(&self, given: &str) -> Result<Revocation> {
+    pub async fn revoke(&self, given: &str) -> Result<Revocation> {
         let name_or_id = token_id_of(given).unwrap_or(given);
         let wanted = name_or_id.to_owned();
         let is_id = self.registry.snapshot().set.get(name_or_id).is_some();
@@ -273,10 +271,10 @@ impl Tokens {
         })
     }
 
-    /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired, or
-    /// is that of a link.
+    /// Returns the token that has this secret. Fails if the token is unknown, revoked or expired,
+    /// or is that of a share.
     pub async fn verify(&self, secret: &str) -> Result<Token> {
-        if set::is_link(secret) || set::signs_in_as(secret).is_some() {
+        if set::is_share(secret) || set::signs_in_as(secret).is_some() {
             return Err(unauthorized("the secret of a link works only in that link"));
         }
         self.find_active(secret).await
@@ -292,28 +290,27 @@ impl Tokens {
             .await;
         }
 
-        let verified = active(self.registry.snapshot().set.find(secret), Time::now());
-        verified.map_err(unauthorized)
+        active(self.registry.snapshot().set.find(secret), Time::now())
     }
 
-    /// Waits until the token with this id is revoked, has expired or is a link that has ended, and
+    /// Waits until the token with this id is revoked, has expired or is a share that has ended, and
     /// returns the message for its client.
     pub async fn ended(self, id: String) -> String {
         let mut changes = self.registry.subscribe();
         loop {
             let now = Time::now();
             let snapshot = Arc::clone(&changes.borrow_and_update());
-            let link = snapshot
+            let share = snapshot
                 .set
                 .record(&id)
                 .and_then(|record| record.link.as_ref());
-            if link.is_some_and(|state| state.ending.is_some()) {
+            if share.is_some_and(|state| state.ending.is_some()) {
                 return "the link has ended".to_owned();
             }
 
             let expires_at = match active(snapshot.set.get(&id), now) {
                 Ok(token) => token.expires_at,
-                Err(message) => return message,
+                Err(ended) => return ended.message,
             };
 
             // An expiry beyond the range of `unix_nanos` is only checked at the interval.
@@ -361,11 +358,8 @@ fn issue(request: &TokenRequest, publish: &[String], creator: &str) -> (Record, 
     set::issue(request, publish, creator, random, Time::now())
 }
 
-fn unauthorized(message: impl Into<String>) -> Error {
-    Error {
-        kind: ErrorKind::Unauthorized,
-        message: message.into(),
-    }
+fn unauthorized(message: &str) -> Error {
+    Error::new(Code::Unauthorized, message)
 }
 
 /// Fails if an active token has this name, or if no further token may be created.
@@ -405,13 +399,10 @@ fn log_created(token: &Token, publish: &[String]) {
 
 fn unknown_token(name_or_id: &str) -> Error {
     let shown: String = name_or_id.chars().take(24).collect();
-    Error {
-        kind: ErrorKind::NotFound,
-        message: format!(
-            "no token has the name or id {}; `token ls` lists them",
-            quote(&shown)
-        ),
-    }
+    Error::absent(format!(
+        "no token has the name or id {}; `token ls` lists them",
+        quote(&shown)
+    ))
 }
 
 /// Names the active tokens that were created with a revoked one, because whoever stole it may hold
@@ -437,15 +428,14 @@ fn warn_of_created(set: &TokenSet, revoked: &[Token]) -> String {
     )
 }
 
-/// Returns the token if it exists and is active, or else the message for its client.
-fn active(token: Option<&Token>, now: Time) -> Result<Token, String> {
+/// Returns the token if it exists and is active.
+fn active(token: Option<&Token>, now: Time) -> Result<Token> {
     match token {
         Some(token) if token.is_active(now) => Ok(token.clone()),
-        Some(token) => Err(format!(
-            "the token {} is {}",
-            quote(&token.name),
-            token.state(now)
-        )),
-        None => Err("invalid token".to_owned()),
+        Some(token) => {
+            let message = format!("the token {} is {}", quote(&token.name), token.state(now));
+            Err(Error::new(Code::TokenEnded, message))
+        }
+        None => Err(unauthorized("invalid token")),
     }
 }

@@ -42,7 +42,7 @@ impl Tokens {
     }
 
     /// Returns the names of the active tokens with the scope `own`.
-    pub(crate) fn active_guests(&self) -> BTreeSet<String> {
+    pub fn active_guests(&self) -> BTreeSet<String> {
         let snapshot = self.registry.snapshot();
         let now = Time::now();
         let records = snapshot.set.records();
@@ -54,7 +54,7 @@ impl Tokens {
 
     /// Creates a token with the scope `own`. Its record has the quota, so no peer accepts the token
     /// before it knows the limit.
-    pub(crate) async fn create_with_quota(
+    pub async fn create_with_quota(
         &self,
         request: TokenRequest,
         quota_bytes: Option<u64>,
@@ -76,7 +76,7 @@ impl Tokens {
     }
 
     /// Sets or lifts the quota of a name. Returns a warning if some peers have not stored that.
-    pub(crate) async fn set_quota(&self, name: &str, quota_bytes: Option<u64>) -> Result<String> {
+    pub async fn set_quota(&self, name: &str, quota_bytes: Option<u64>) -> Result<String> {
         let wanted = name.to_owned();
         let changed = self.change(move |set| {
             let mut record = holder_of_quota(set, &wanted)?.clone();

@@ -15,12 +15,31 @@ use super::revocations::Revocations;
 use super::set::TokenSet;
 use crate::tokens::share::Share;
 
+/// Why the stored tokens cannot be read. The peer then does not start, because it could accept a
+/// revoked token.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("{0}")]
+    Database(store::Error),
+    #[error("a stored token is damaged: {0}")]
+    Damaged(serde_json::Error),
+    #[error(
+        "reading {}: {cause}. If it is damaged, delete it, and check after the start that \
+         `ipfs-cluster-ctl token ls` shows your revocations",
+        path.display()
+    )]
+    Revocations {
+        path: std::path::PathBuf,
+        cause: std::io::Error,
+    },
+}
+
 /// An immutable version of the token set, with its digest.
 pub(super) struct Snapshot {
     pub(super) set: TokenSet,
     pub(super) digest: String,
-    /// The CIDs of the pins on which links depend.
-    pub(super) linked: HashSet<Cid>,
+    /// The CIDs of the pins on which shares depend.
+    pub(super) shared: HashSet<Cid>,
     /// The latest setting of each name that has ever had a quota.
     pub(super) quotas: HashMap<String, Quota>,
 }
@@ -36,10 +55,10 @@ pub(super) struct Registry {
 
 impl Snapshot {
     fn of(set: TokenSet) -> Arc<Self> {
-        let links = set.records().filter_map(Share::of);
+        let shares = set.records().filter_map(Share::of);
         Arc::new(Self {
             digest: set.digest(),
-            linked: links.filter_map(|link| link.anchor()).collect(),
+            shared: shares.filter_map(|share| share.anchor()).collect(),
             quotas: super::quotas::by_name(&set),
             set,
         })
@@ -48,11 +67,11 @@ impl Snapshot {
 
 impl Registry {
     /// Loads the API tokens from the database. Performs blocking I/O.
-    pub(super) fn open(kv: Arc<dyn Kv>, mut revocations: Revocations) -> Result<Self, String> {
-        let rows = kv::read(&*kv, store::tokens::all).map_err(|cause| cause.to_string())?;
+    pub(super) fn open(kv: Arc<dyn Kv>, mut revocations: Revocations) -> Result<Self, OpenError> {
+        let rows = kv::read(&*kv, store::tokens::all).map_err(OpenError::Database)?;
         let records: Result<Vec<Record>, _> =
             rows.iter().map(|row| serde_json::from_slice(row)).collect();
-        let mut records = records.map_err(|cause| format!("a stored token is damaged: {cause}"))?;
+        let mut records = records.map_err(OpenError::Damaged)?;
 
         let mut set = TokenSet::default();
         revocations.apply(&mut records);

@@ -13,6 +13,7 @@ use cluster_types::go::time::Time;
 use tracing::warn;
 use wire::tokens::Record;
 
+use super::OpenError;
 use super::set::{MAX_MERGED, TokenSet};
 
 const FILE: &str = "revoked-tokens.json";
@@ -27,14 +28,11 @@ pub(super) struct Revocations {
 
 impl Revocations {
     /// Reads the file in the configuration directory, if there is one. Performs blocking I/O.
-    pub(super) fn load(directory: &Path) -> Result<Self, String> {
+    pub(super) fn load(directory: &Path) -> Result<Self, OpenError> {
         let path = directory.join(FILE);
-        let times = read(&path).map_err(|cause| {
-            format!(
-                "reading {}: {cause}. If it is damaged, delete it, and check after the start that \
-                 `ipfs-cluster-ctl token ls` shows your revocations",
-                path.display()
-            )
+        let times = read(&path).map_err(|cause| OpenError::Revocations {
+            path: path.clone(),
+            cause,
         })?;
 
         Ok(Self {

@@ -1,9 +1,9 @@
 //! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
 //!
 //! A record never changes, except that it becomes revoked or its unknown creator, names or
-//! shared path become known, or its link or its quota gets a greater state. None of that is ever undone.
-//! Merging is therefore commutative and idempotent, and peers converge in whatever order they
-//! exchange their sets.
+//! shared path become known, or its share or its quota gets a greater state. None of that is ever
+//! undone. Merging is therefore commutative and idempotent, and peers converge in whatever order
+//! they exchange their sets.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(super) const OWN: &str = "(own)";
 /// is.
 const OWN_SUFFIX: &str = "own";
 
-/// The end of the secret of a link. It is not hexadecimal either.
+/// The end of the secret of a share. It is not hexadecimal either.
 const SHARE_SUFFIX: &str = "link";
 
 /// Stands for a sign-in link in the list of names of a token's record.
@@ -30,7 +30,7 @@ pub(super) const SIGN_IN: &str = "(sign-in)";
 /// In the secret of a sign-in link, this precedes the ID of the token whose access it gives.
 const SIGN_IN_MARK: &str = "for";
 
-/// Maximum length of the path that a link shares.
+/// Maximum length of the path of a share.
 pub(crate) const MAX_SHARE_BYTES: usize = 600;
 
 /// Number of records at which creating a token is refused. Revoked tokens count until they expire.
@@ -90,7 +90,7 @@ pub(super) fn issue(
     (record, secret)
 }
 
-/// Turns a new token without limits into a link to `path`.
+/// Turns a new token without limits into a share of `path`.
 pub(super) fn into_share((record, secret): (Record, String), path: String) -> (Record, String) {
     let secret = format!("{secret}_{SHARE_SUFFIX}");
     let record = Record {
@@ -117,19 +117,19 @@ pub(super) fn signs_in_as(secret: &str) -> Option<&str> {
     encoded_names(secret)?.strip_prefix(SIGN_IN_MARK)
 }
 
-/// Returns whether a secret is that of a link. The hash covers that too.
-pub(super) fn is_link(secret: &str) -> bool {
+/// Returns whether a secret is that of a share. The hash covers that too.
+pub(super) fn is_share(secret: &str) -> bool {
     encoded_names(secret) == Some(SHARE_SUFFIX)
 }
 
 /// Returns whether the token of a verified secret has the scope `own`. The hash covers that too.
-pub(crate) fn is_own_only(secret: &str) -> bool {
+pub fn is_own_only(secret: &str) -> bool {
     encoded_names(secret) == Some(OWN_SUFFIX)
 }
 
 /// Returns the names that the token of a verified secret is limited to publishing. The hash covers
 /// them, so the holder can neither change nor drop them.
-pub(crate) fn publishable_names(secret: &str) -> Vec<String> {
+pub fn publishable_names(secret: &str) -> Vec<String> {
     let names = match encoded_names(secret) {
         None | Some(OWN_SUFFIX) => return Vec::new(),
         Some(encoded) => hex::decode(encoded).unwrap_or_default(),
@@ -283,7 +283,7 @@ impl TokenSet {
             .collect()
     }
 
-    /// Returns a hash that is equal for sets with the same tokens, revocations, links and quotas.
+    /// Returns a hash that is equal for sets with the same tokens, revocations, shares and quotas.
     pub(super) fn digest(&self) -> String {
         let mut digest = Sha256::new();
         for record in self.records() {
@@ -327,13 +327,13 @@ mod tests {
     }
 
     #[test]
-    fn link_is_no_token_without_its_suffix_or_on_an_earlier_release() {
+    fn share_is_no_token_without_its_suffix_or_on_an_earlier_release() {
         let plain = issued(&mut StdRng::seed_from_u64(1), "7d");
         let (record, secret) = into_share(plain.clone(), "bafkqaaa".into());
         let mut set = TokenSet::default();
         set.merge(vec![record.clone()], NOW);
 
-        assert!(set.find(&secret).is_some() && is_link(&secret));
+        assert!(set.find(&secret).is_some() && is_share(&secret));
         assert_eq!(set.find(&plain.1), None);
         for earlier_domain in ["", "publish:", "own:"] {
             let earlier_hash = Sha256::digest(format!("{earlier_domain}{secret}"));

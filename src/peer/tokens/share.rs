@@ -1,4 +1,4 @@
-//! A link as its token's record describes it. There is no I/O here.
+//! A share as its token's record describes it. There is no I/O here.
 
 use cluster_api::{Error, Result};
 use cluster_types::go::query::path_escape_raw;
@@ -10,18 +10,18 @@ use wire::tokens::{NameMark, Record, ShareEnding, ShareSource, ShareState};
 
 use crate::tokens::MAX_SHARE_BYTES;
 
-/// A link.
+/// A share.
 #[derive(Debug, Clone)]
 pub struct Share {
     pub token: Token,
-    /// `None` if an earlier release has stored the link.
+    /// `None` if an earlier release has stored the share.
     pub state: Option<ShareState>,
     pub root: Root,
     /// The names that lead from the root to what is shared.
     pub segments: Vec<Vec<u8>>,
 }
 
-/// Where the path of a link starts.
+/// Where the path of a share starts.
 #[derive(Debug, Clone)]
 pub enum Root {
     Cid(Cid),
@@ -29,10 +29,10 @@ pub enum Root {
     Name(String),
 }
 
-/// What the visitor of a link may read.
+/// What the visitor of a share may read.
 pub struct OpenShare {
     pub path: ContentPath,
-    /// The CID at `path`, if the link keeps it by a claim.
+    /// The CID at `path`, if the share keeps it by a claim.
     pub content: Option<Cid>,
 }
 
@@ -51,7 +51,7 @@ impl OpenShare {
 }
 
 impl Share {
-    /// Returns `None` if the record is not that of a link.
+    /// Returns `None` if the record is not that of a share.
     pub fn of(record: &Record) -> Option<Self> {
         let share = record.share.as_str();
         let (first, below) = share.split_once('/').unwrap_or((share, ""));
@@ -70,7 +70,7 @@ impl Share {
         })
     }
 
-    /// Returns what the link was shared from. Until a peer has derived more, that is its pin.
+    /// Returns what the share was made from. Until a peer has derived more, that is its pin.
     pub fn source(&self) -> ShareSource {
         match (&self.state, &self.root) {
             (Some(state), _) => state.source.clone(),
@@ -88,7 +88,7 @@ impl Share {
         self.state.as_ref()?.ending.as_ref()
     }
 
-    /// Returns the published name with which the link ends.
+    /// Returns the published name with which the share ends.
     pub fn name(&self) -> Option<String> {
         match self.source() {
             ShareSource::Pin { .. } => None,
@@ -96,8 +96,8 @@ impl Share {
         }
     }
 
-    /// Returns whether a name is the one that the link was made for. A name that was removed and used
-    /// again has only later versions, which are numbered from 1.
+    /// Returns whether a name is the one that the share was made for. A name that was removed and
+    /// used again has only later versions, which are numbered from 1.
     pub fn belongs_to(&self, name: &PublishedName) -> bool {
         let (ShareSource::Version { since, .. } | ShareSource::Latest { since, .. }) =
             self.source()
@@ -111,7 +111,7 @@ impl Share {
         id == 0 || !has_restarted || claims().any(|claim| claim.id <= id)
     }
 
-    /// Returns the CID that the link keeps by a claim of its own.
+    /// Returns the CID that the share keeps by a claim of its own.
     pub fn content(&self) -> Option<Cid> {
         match &self.state.as_ref()?.source {
             ShareSource::Version { content, .. } => parse_cid(content).ok(),
@@ -119,7 +119,7 @@ impl Share {
         }
     }
 
-    /// Returns the CID of the pin that must keep the link's content.
+    /// Returns the CID of the pin that must keep the share's content.
     pub fn anchor(&self) -> Option<Cid> {
         match &self.root {
             Root::Cid(root) => self.content().or(Some(*root)),
@@ -127,7 +127,7 @@ impl Share {
         }
     }
 
-    /// Returns the link's path in a version, or in its pin.
+    /// Returns the share's path in a version, or in its pin.
     pub fn path_in(&self, root: Cid) -> ContentPath {
         ContentPath {
             root,
@@ -135,13 +135,13 @@ impl Share {
         }
     }
 
-    /// Returns the claims on the pin of the link's anchor that keep the link alive.
+    /// Returns the claims on the pin of the share's anchor that keep the share alive.
     pub fn claims_on(&self, pin: &Pin) -> Vec<Claim> {
         let mut claims = pin.claims();
         match self.state.as_ref().map(|state| &state.source) {
             Some(ShareSource::Pin { owner }) => claims.retain(|claim| is_owner(claim, owner)),
             Some(ShareSource::Version { name, .. }) => {
-                let own = Party::link(name, &self.token.id);
+                let own = Party::share(name, &self.token.id);
                 claims.retain(|claim| claim.party == own);
             }
             Some(ShareSource::Latest { .. }) => claims.clear(),
@@ -154,7 +154,7 @@ impl Share {
         !self.claims_on(pin).is_empty()
     }
 
-    /// Returns the link with the state that follows its present one.
+    /// Returns the share with the state that follows its present one.
     pub fn with_ending(self, ending: Option<ShareEnding>) -> (Self, ShareState) {
         let revision = self.state.as_ref().map_or(0, |state| state.revision);
         let state = ShareState {
@@ -181,7 +181,7 @@ fn is_owner(claim: &Claim, owner: &Party) -> bool {
     has_party && !claim.is_given_up()
 }
 
-/// Returns when the expiry of `pin` ends a link, if it does.
+/// Returns when the expiry of `pin` ends a share, if it does.
 pub fn expiry_of(source: &ShareSource, pin: &Pin) -> Option<Time> {
     let ShareSource::Pin { owner } = source else {
         return None;
@@ -195,7 +195,7 @@ pub fn expiry_of(source: &ShareSource, pin: &Pin) -> Option<Time> {
         .filter(|at| at.unix() > 0)
 }
 
-/// Returns the text by which a record says what its link shares.
+/// Returns the text by which a record names what is shared.
 pub fn share_text(source: &ShareSource, path: &ContentPath) -> Result<String> {
     let root = match source {
         ShareSource::Latest { name, .. } => name.clone(),
@@ -252,7 +252,7 @@ mod tests {
             }
             name
         };
-        let link_to = |name: &PublishedName| Share {
+        let share_to = |name: &PublishedName| Share {
             token: serde_json::from_str(
                 r#"{"id":"","name":"","scope":"read","created_at":"2027-01-01T00:00:00Z"}"#,
             )
@@ -269,12 +269,12 @@ mod tests {
             segments: Vec::new(),
         };
 
-        let link = link_to(&name_with(&[(4, 40), (3, 30)]));
+        let share = share_to(&name_with(&[(4, 40), (3, 30)]));
 
-        assert!(link.belongs_to(&name_with(&[(5, 50), (3, 30)])));
-        assert!(link.belongs_to(&name_with(&[(9, 90), (8, 80)])));
-        assert!(!link.belongs_to(&name_with(&[(3, 70), (2, 60)])));
-        assert!(!link_to(&name_with(&[(1, 10)])).belongs_to(&name_with(&[(1, 20)])));
+        assert!(share.belongs_to(&name_with(&[(5, 50), (3, 30)])));
+        assert!(share.belongs_to(&name_with(&[(9, 90), (8, 80)])));
+        assert!(!share.belongs_to(&name_with(&[(3, 70), (2, 60)])));
+        assert!(!share_to(&name_with(&[(1, 10)])).belongs_to(&name_with(&[(1, 20)])));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Stores the tokens of links, and changes their states.
+//! Stores the tokens of shares, and changes their states.
 
 use std::sync::Arc;
 
@@ -14,40 +14,40 @@ use super::set::{self, MAX_SHARE_BYTES, MAX_TOKENS, TokenSet};
 use super::{Tokens, issue, unauthorized};
 use crate::tokens::share::Share;
 
-/// The most that the state of a link adds to its record.
+/// The most that the state of a share adds to its record.
 const MAX_STATE_BYTES: usize = 350;
 
-/// The token of a link that is not stored yet.
-pub(crate) struct NewShare {
+/// The token of a share that is not stored yet.
+pub struct NewShare {
     record: Record,
     secret: String,
 }
 
 impl NewShare {
     /// Creates a token that can do nothing but read `share`.
-    pub(crate) fn issue(request: &TokenRequest, share: String, creator: &str) -> Self {
+    pub fn issue(request: &TokenRequest, share: String, creator: &str) -> Self {
         let (record, secret) = set::into_share(issue(request, &[], creator), share);
         Self { record, secret }
     }
 
-    pub(crate) const fn token(&self) -> &Token {
+    pub const fn token(&self) -> &Token {
         &self.record.token
     }
 }
 
 /// A subscription to the changes of the tokens.
-pub(crate) struct TokenChanges(watch::Receiver<Arc<Snapshot>>);
+pub struct TokenChanges(watch::Receiver<Arc<Snapshot>>);
 
 impl TokenChanges {
     /// Waits until the tokens have changed since the last call.
-    pub(crate) async fn changed(&mut self) {
+    pub async fn changed(&mut self) {
         // The sender lasts as long as the peer.
         let _ = self.0.changed().await;
     }
 }
 
 impl Tokens {
-    pub(crate) async fn create_share(
+    pub async fn create_share(
         &self,
         NewShare { mut record, secret }: NewShare,
         state: ShareState,
@@ -60,23 +60,23 @@ impl Tokens {
         Ok(created)
     }
 
-    /// Like [`Self::verify`], for nothing but a link.
-    pub(crate) async fn verify_share(&self, secret: &str) -> Result<Share> {
-        if !set::is_link(secret) {
+    /// Like [`Self::verify`], for nothing but a share.
+    pub async fn verify_share(&self, secret: &str) -> Result<Share> {
+        if !set::is_share(secret) {
             return Err(unauthorized("this is not the secret of a link"));
         }
 
         let token = self.find_active(secret).await?;
-        self.link(&token.id)
+        self.share(&token.id)
             .ok_or_else(|| unauthorized("this peer does not know what the link shares"))
     }
 
-    pub(crate) fn link(&self, id: &str) -> Option<Share> {
+    pub fn share(&self, id: &str) -> Option<Share> {
         Share::of(self.registry.snapshot().set.record(id)?)
     }
 
-    /// Returns the links that are neither revoked nor expired.
-    pub(crate) fn active_shares(&self) -> Vec<Share> {
+    /// Returns the shares that are neither revoked nor expired.
+    pub fn active_shares(&self) -> Vec<Share> {
         let now = Time::now();
         let snapshot = self.registry.snapshot();
         let records = snapshot.set.records();
@@ -86,13 +86,13 @@ impl Tokens {
             .collect()
     }
 
-    /// Returns whether a link depends on the pin of a CID.
-    pub(crate) fn has_shares_to(&self, cid: &Cid) -> bool {
-        self.registry.snapshot().linked.contains(cid)
+    /// Returns whether a share depends on the pin of a CID.
+    pub fn has_shares_to(&self, cid: &Cid) -> bool {
+        self.registry.snapshot().shared.contains(cid)
     }
 
-    /// Returns whether any token is a link.
-    pub(crate) fn has_links(&self) -> bool {
+    /// Returns whether any token is a share.
+    pub fn has_shares(&self) -> bool {
         let snapshot = self.registry.snapshot();
         snapshot
             .set
@@ -100,12 +100,12 @@ impl Tokens {
             .any(|record| !record.share.is_empty())
     }
 
-    pub(crate) fn subscribe(&self) -> TokenChanges {
+    pub fn subscribe(&self) -> TokenChanges {
         TokenChanges(self.registry.subscribe())
     }
 
-    /// Gives links other states. A link whose revision has changed since it was read is skipped.
-    pub(crate) async fn set_share_states(&self, changes: Vec<(Share, ShareState)>) -> Result<()> {
+    /// Gives shares other states. A share whose revision has changed since it was read is skipped.
+    pub async fn set_share_states(&self, changes: Vec<(Share, ShareState)>) -> Result<()> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -126,14 +126,14 @@ impl Tokens {
     }
 }
 
-/// Fails if the records would no longer fit into one message with a further link.
+/// Fails if the records would no longer fit into one message with a further share.
 pub(super) fn check_room_for(new: &Record, set: &TokenSet) -> Result<()> {
     if new.share.is_empty() {
         return Ok(());
     }
 
-    let links = set.records().filter(|record| !record.share.is_empty());
-    let n_bytes: usize = links
+    let shares = set.records().filter(|record| !record.share.is_empty());
+    let n_bytes: usize = shares
         .chain([new])
         .map(|record| record.share.len() + MAX_STATE_BYTES)
         .sum();

@@ -17,7 +17,7 @@ const LIFETIME: Duration = Duration::from_hours(24);
 
 impl Tokens {
     /// Creates the token of a sign-in link for the oldest active token with this name.
-    pub(crate) async fn create_sign_in(&self, name: &str, creator: &str) -> Result<CreatedToken> {
+    pub async fn create_sign_in(&self, name: &str, creator: &str) -> Result<CreatedToken> {
         let token_id = oldest_named(&self.registry.snapshot().set, name)?;
         let request = TokenRequest {
             name: format!("sign-in-{}", hex::encode(rand::random::<[u8; 4]>())),
@@ -32,7 +32,7 @@ impl Tokens {
     }
 
     /// Ends a sign-in link, and returns the token for its device.
-    pub(crate) async fn sign_in(&self, secret: &str) -> Result<CreatedToken> {
+    pub async fn sign_in(&self, secret: &str) -> Result<CreatedToken> {
         let token_id = set::signs_in_as(secret).ok_or_else(ended)?.to_owned();
         self.find_active(secret).await.map_err(|_| ended())?;
         let link_id = token_id_of(secret).ok_or_else(ended)?.to_owned();

@@ -32,7 +32,7 @@ use tracing::{info, warn};
 use tracker::Tracker;
 
 use self::quota::UploadQuota;
-pub(crate) use self::staged::Staged;
+pub use self::staged::Staged;
 use self::staged::Staging;
 use super::blocks::BlockSender;
 use super::charge::UploadCharge;
@@ -54,7 +54,7 @@ use crate::writes::protection::Protection;
 use crate::writes::{Change, PinWriter, Request, Source, check_round_trip, check_size};
 
 /// Imports uploads and pins their roots.
-pub(crate) struct Uploads {
+pub struct Uploads {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
@@ -71,7 +71,7 @@ pub(crate) struct Uploads {
     daemons: Arc<Daemons>,
     quotas: Arc<Quotas>,
     pub(crate) running: Arc<RunningUploads>,
-    pub(crate) announced: Arc<AnnouncedUploads>,
+    pub announced: Arc<AnnouncedUploads>,
 }
 
 impl Uploads {
@@ -106,7 +106,7 @@ impl Uploads {
     }
 
     /// Imports an upload. The blocks go to the allocated peers, and the root is pinned at the end.
-    pub(crate) fn add(
+    pub fn add(
         self: &Arc<Self>,
         params: AddParams,
         mut options: ImportOptions,
@@ -223,18 +223,18 @@ impl Uploads {
 
 /// Who uploads, and how the roots are pinned.
 #[derive(Clone)]
-pub(crate) struct Client {
-    pub(crate) party: Party,
+pub struct Client {
+    pub party: Party,
     /// The name of the client's token. Empty if there is none.
-    pub(crate) author: String,
+    pub author: String,
     /// Whether the client has a token with the scope `own`.
-    pub(crate) is_guest: bool,
-    pub(crate) options: Existing,
+    pub is_guest: bool,
+    pub options: Existing,
     /// The role of the local daemon.
-    pub(crate) local: LocalBlocks,
+    pub local: LocalBlocks,
     /// The version that claims the root in place of the party, if the upload is published.
-    pub(crate) draft: Option<Arc<dyn Claimant>>,
-    pub(crate) notice: Notice,
+    pub draft: Option<Arc<dyn Claimant>>,
+    pub notice: Notice,
 }
 
 /// Something that claims the root of an upload in place of its client.
@@ -369,11 +369,11 @@ impl adder::Guard for TempPinGuard {
 #[async_trait]
 #[outline_futures]
 impl adder::Hold for LocalDestination {
-    async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
-        self.ingest
-            .store(blocks)
-            .await
-            .map_err(|cause| cause.to_string())
+    async fn store(
+        &self,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        Ok(self.ingest.store(blocks).await?)
     }
 
     fn on_only_replica(&self) {

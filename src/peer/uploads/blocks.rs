@@ -52,9 +52,9 @@ enum DestinationError {
     /// This peer's IPFS daemon has failed.
     #[error(transparent)]
     Daemon(#[from] kubo::Error),
-    /// The same, while the blocks were protected. [`Hold::store`] returns only a message.
+    /// The same, while the blocks were protected.
     #[error("{0}")]
-    Hold(String),
+    Hold(Box<dyn std::error::Error + Send + Sync>),
     /// The call of another peer has failed, or that peer has reported the failure of its daemon.
     #[error(transparent)]
     Peer(#[from] rpc::Error),
@@ -524,7 +524,7 @@ mod tests {
         let failures = [
             (daemon.to_string(), DestinationError::Daemon(daemon)),
             (peer.to_string(), DestinationError::Peer(peer)),
-            (full.to_owned(), DestinationError::Hold(full.to_owned())),
+            (full.to_owned(), DestinationError::Hold(full.into())),
         ];
 
         for (message, failure) in failures {

@@ -20,7 +20,7 @@ const LATE_WRITES_FOR: Duration = Duration::from_secs(10);
 
 /// The running uploads of a known size. No lock is held across an await.
 #[derive(Default)]
-pub(crate) struct AnnouncedUploads {
+pub struct AnnouncedUploads {
     counters: Mutex<Vec<Weak<Counter>>>,
     latest: Mutex<Option<Forecast>>,
 }
@@ -55,7 +55,7 @@ impl AnnouncedUploads {
 
     /// Estimates how many more bytes the node will store, if it has stored `n_stored_bytes` of the
     /// uploads so far. Returns `None` if no such upload is running.
-    pub(crate) fn forecast(&self, n_stored_bytes: u64) -> Option<u64> {
+    pub fn forecast(&self, n_stored_bytes: u64) -> Option<u64> {
         let counters: Vec<_> = self
             .counters
             .lock()

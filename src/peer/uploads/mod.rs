@@ -1,6 +1,6 @@
 //! Uploads: importing content, and sending its blocks to the IPFS daemons.
 
-pub(super) mod add;
+pub mod add;
 pub(super) mod blocks;
 mod charge;
 pub(super) mod forecast;

@@ -15,17 +15,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::{Error, PIN_NOT_FOUND, Result};
-use cluster_types::{Cid, PeerId, Pin};
+use cluster_api::{Error, Existing, Result};
+use cluster_types::{Cid, Party, PeerId, Pin};
 use futures::future;
-use net::rpc::Call;
+use net::rpc::{Encoding, Method};
 use net::{SharedNetwork, rpc};
 use placement::{Placement, n_closer};
 use state::consensus::Consensus;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
-use wire::edit::{EditRequest, PinVersion, UpperRequest};
+use wire::edit::{self, EditRequest, Edited, PinVersion, UpperRequest};
 
+use super::PinWriter;
 use super::request::{Change, Request};
 use crate::acknowledgement::Acknowledger;
 use crate::handles::Handles;
@@ -34,6 +35,59 @@ use crate::membership::members::{MemberClient, REQUEST_TIMEOUT};
 /// How long a peer waits to receive a version of a pin that another peer already has.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// The method that forwards an edit. The changes of folders use it too.
+pub const EDIT: Method = Method::new("Cluster", "Edit").with_pins();
+
+/// Forwards the edit of a pin. The reply is `None` if the peer declines to coordinate it.
+struct Edit(EditRequest);
+
+impl rpc::Request for Edit {
+    type Reply = Option<Edited>;
+    const METHOD: Method = EDIT;
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| edit::encode_request(&request.0),
+        read: |data| Ok(Some(Self(edit::decode_request(data)?))),
+        write_reply: |edited| edit::encode_response(edited.as_ref()),
+        read_reply: |_, data, _| edit::decode_response(data),
+    };
+}
+
+/// Like [`Edit`], for the claim or the release of an upper cluster.
+struct PinForUpper(UpperRequest);
+
+impl rpc::Request for PinForUpper {
+    type Reply = Option<Edited>;
+    const METHOD: Method = Method::new("Cluster", "PinForUpper").with_pins();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| edit::encode_upper(&request.0),
+        read: |data| Ok(Some(Self(edit::decode_upper(data)?))),
+        write_reply: Edit::ENCODING.write_reply,
+        read_reply: |_, data, _| edit::decode_response(data),
+    };
+}
+
+enum Forwarded {
+    Edit(Box<Edit>),
+    Upper(Box<PinForUpper>),
+}
+
+pub(super) fn serve(calls: &rpc::Registry, writer: &Arc<PinWriter>) {
+    calls.serve(writer, |writer, Edit(edit)| async move {
+        let request = Request::new(edit.cid, Party::users(), Change::Edit(edit.edit));
+        Ok(writer.coordinate(request, edit.version).await?)
+    });
+
+    calls.serve(writer, |writer, PinForUpper(upper)| async move {
+        let party = Party::upper_cluster(upper.through);
+        let request = if upper.is_release {
+            Request::new(upper.pin.cid, party, Change::Release)
+        } else {
+            Request::claim(party, upper.pin, Existing::Merge)
+        };
+        Ok(writer.coordinate(request, upper.version).await?)
+    });
+}
 
 pub(super) struct Coordinators {
     peer: PeerId,
@@ -92,20 +146,18 @@ impl Coordinators {
         let cid = request.cid;
         let version = self.version_of(&request.cid)?;
         let sent_height = version.height;
-        let Some((call, argument)) = encode_call(request, version) else {
+        let Some(forwarded) = to_call(request, version) else {
             return Ok(None);
         };
 
         for peer in peers {
-            let response = async {
-                let reply = self
-                    .members
-                    .request(*peer, call, &argument, Some(REQUEST_TIMEOUT))
-                    .await?;
-                Ok::<_, rpc::Error>(wire::edit::decode_response(&reply)?)
+            let limit = Some(REQUEST_TIMEOUT);
+            let response = match &forwarded {
+                Forwarded::Edit(edit) => self.members.send(*peer, &**edit, limit).await,
+                Forwarded::Upper(upper) => self.members.send(*peer, &**upper, limit).await,
             };
 
-            match response.await {
+            match response {
                 Ok(Some((pin, new))) => {
                     self.consensus.refresh().await;
                     // The pin may have been written again since the coordinator has removed it.
@@ -120,9 +172,6 @@ impl Coordinators {
                 }
                 Ok(None) => {
                     debug!(target: "cluster", "{peer} declines to coordinate a write of {cid}");
-                }
-                Err(rpc::Error::Method(cause)) if cause == PIN_NOT_FOUND => {
-                    return Err(Error::not_found());
                 }
                 Err(rpc::Error::Method(cause)) => return Err(Error::internal(cause)),
                 // These requests are idempotent, so it does not matter whether the failed peer has
@@ -204,14 +253,14 @@ impl Coordinators {
     }
 }
 
-/// Returns the method and the argument that forward a request, or `None` if it is neither an edit
+/// Returns the call that forwards a request, or `None` if it is neither an edit
 /// nor the request of an upper cluster.
-fn encode_call(request: &Request, version: PinVersion) -> Option<(Call, Vec<u8>)> {
+fn to_call(request: &Request, version: PinVersion) -> Option<Forwarded> {
     let cid = request.cid;
     if let Change::Edit(edit) = &request.change {
         let edit = edit.clone();
-        let argument = wire::edit::encode_request(&EditRequest { cid, edit, version });
-        return Some((Call::Edit, argument));
+        let edit = Edit(EditRequest { cid, edit, version });
+        return Some(Forwarded::Edit(Box::new(edit)));
     }
 
     let through = request.party.upper_peer()?;
@@ -221,5 +270,5 @@ fn encode_call(request: &Request, version: PinVersion) -> Option<(Call, Vec<u8>)
         is_release: request.wanted().is_none(),
         version,
     };
-    Some((Call::PinForUpper, wire::edit::encode_upper(&upper)))
+    Some(Forwarded::Upper(Box::new(PinForUpper(upper))))
 }

@@ -20,7 +20,7 @@ use super::request::{Change, Request, Source, check_size};
 
 /// How long the claim of a sharded upload keeps others from removing a shard, in case its peer has
 /// crashed.
-pub(crate) const UPLOAD_LIFETIME: Duration = Duration::from_hours(7 * 24);
+pub const UPLOAD_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 /// What a decision depends on, apart from the request.
 #[derive(Clone, Copy)]

@@ -16,21 +16,21 @@ use cluster_types::{Cid, PeerId, Pin, TrackerStatus};
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future, stream};
 use kubo::IpfsPinStatus;
-use net::rpc::Call;
+use net::rpc::{self, Closed, Encoding, Failure, Method};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use state::consensus::operation;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tracker::Tracker;
-use wire::daemon::FetchRequest;
+use wire::daemon::{self, FetchRequest};
 
 use super::protection::Protection;
 use super::{PinWriter, Request, Source};
 use crate::Caller;
 use crate::acknowledgement::Brought;
 use crate::handles::Handles;
-use crate::ipfs::daemons::{Daemons, daemon_error, peer_error};
+use crate::ipfs::daemons::{Daemons, daemon_error};
 use crate::membership::members::MemberClient;
 use crate::transfers::{Transfer, Transfers};
 
@@ -43,8 +43,28 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
+/// Has a peer's daemon fetch the content of a pin, and the peer write that pin.
+struct FetchAndPin(FetchRequest);
+
+impl rpc::Request for FetchAndPin {
+    type Reply = FetchProgress;
+    const METHOD: Method = Method::new("Cluster", "FetchAndPin")
+        .transfer()
+        .cancellable()
+        .closed(Closed::InFollowerMode);
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| daemon::encode_fetch(&request.0),
+        read: |data| match data {
+            [] => Err(Failure::Argument("the pin is missing".into())),
+            _ => Ok(Some(Self(daemon::decode_fetch(data)?))),
+        },
+        write_reply: daemon::encode_progress,
+        read_reply: |_, data, _| daemon::decode_progress(data),
+    };
+}
+
 /// Fetches content and then pins it in the cluster.
-pub(crate) struct PinFetcher {
+pub struct PinFetcher {
     ipfs: kubo::Client,
     tracker: Tracker,
     tasks: Tasks,
@@ -55,7 +75,7 @@ pub(crate) struct PinFetcher {
 }
 
 /// Who has asked for a pin.
-pub(crate) enum Origin {
+pub enum Origin {
     /// A client of this peer.
     Client(Caller),
     /// Another peer, whose own daemon could not fetch the content.
@@ -80,7 +100,7 @@ impl PinFetcher {
         writer: &Arc<PinWriter>,
         daemons: &Arc<Daemons>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             ipfs: handles.ipfs.clone(),
             tracker: handles.tracker.clone(),
             tasks: handles.tasks.clone(),
@@ -88,12 +108,19 @@ impl PinFetcher {
             writer: Arc::clone(writer),
             daemons: Arc::clone(daemons),
             transfers: Arc::clone(&handles.transfers),
-        })
+        });
+
+        handles
+            .calls
+            .serve_stream(&this, |this, FetchAndPin(request)| {
+                this.fetch_and_pin(request, Origin::Peer)
+            });
+        this
     }
 
     /// Runs a request while its progress is read. Progress that the reader is too slow for is
     /// skipped.
-    pub(crate) fn fetch_and_pin(
+    pub fn fetch_and_pin(
         self: Arc<Self>,
         request: FetchRequest,
         origin: Origin,
@@ -329,14 +356,9 @@ impl PinFetcher {
     ) -> Result<()> {
         let version = |pin: Option<Pin>| pin.map(|pin| wire::pin_pb::encode(&pin));
         let before = version(self.writer.reader.get_local(&request.pin.cid)?);
-        let mut replies = self.members.request_list(
-            peer,
-            Call::FetchAndPin,
-            vec![wire::daemon::encode_fetch(request)],
-        );
+        let mut replies = self.members.send_stream(peer, FetchAndPin(request.clone()));
 
-        while let Some(reply) = replies.try_next().await.map_err(peer_error)? {
-            let report = wire::daemon::decode_progress(&reply).map_err(Error::internal)?;
+        while let Some(report) = replies.try_next().await.map_err(Error::internal)? {
             let _ = progress.try_send(report);
         }
 

@@ -18,7 +18,7 @@
 
 mod coordinator;
 mod decide;
-pub(super) mod fetch;
+pub mod fetch;
 mod locks;
 pub(super) mod pending;
 pub(super) mod protection;
@@ -27,6 +27,9 @@ mod request;
 mod slow_clock;
 mod writer;
 
-pub(super) use self::decide::{UPLOAD_LIFETIME, covers};
-pub(super) use self::request::{Change, Guests, Request, Source, check_round_trip, check_size};
-pub(super) use self::writer::PinWriter;
+pub use self::coordinator::EDIT;
+pub use self::decide::UPLOAD_LIFETIME;
+pub(super) use self::decide::covers;
+pub use self::request::{Change, Guests, Request, Source};
+pub(super) use self::request::{check_round_trip, check_size};
+pub use self::writer::PinWriter;

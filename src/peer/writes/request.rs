@@ -10,35 +10,35 @@ use cluster_types::{
 use super::protection::Protection;
 
 /// A change of one pin on behalf of a party.
-pub(crate) struct Request {
-    pub(crate) cid: Cid,
-    pub(crate) party: Party,
-    pub(crate) change: Change,
-    pub(crate) source: Source,
+pub struct Request {
+    pub cid: Cid,
+    pub party: Party,
+    pub change: Change,
+    pub source: Source,
     /// The name of the client's token, for the event log. Empty if there is none.
-    pub(crate) author: String,
+    pub author: String,
     /// Whether another peer has authorised the request and chosen this peer as its coordinator.
-    pub(crate) is_forwarded: bool,
+    pub is_forwarded: bool,
     /// Whether the party is a guest, which may end or weaken its own claim.
-    pub(crate) may_remove: bool,
+    pub may_remove: bool,
     /// Learns if the write may be on one machine only.
-    pub(crate) notice: Notice,
+    pub notice: Notice,
     /// Whether the client has sent every block of the content itself.
-    pub(crate) has_all_content: bool,
+    pub has_all_content: bool,
     /// Whether a restore moves the existing pin to the peers that have received its content.
-    pub(crate) needs_new_peers: bool,
+    pub needs_new_peers: bool,
     /// The file names that an upload brings. A guest's claim keeps them.
-    pub(crate) file_names: Vec<String>,
+    pub file_names: Vec<String>,
     /// The file names that the pin has, if the request is about its names.
-    pub(crate) known_file_names: Vec<String>,
+    pub known_file_names: Vec<String>,
     /// The size of the content, if the party has a quota.
-    pub(crate) size: ClaimSize,
+    pub size: ClaimSize,
     /// The guard of content that the caller has already protected.
-    pub(crate) protection: Option<Protection>,
+    pub protection: Option<Protection>,
 }
 
 /// What a [`Request`] does.
-pub(crate) enum Change {
+pub enum Change {
     /// Makes or renews the party's claim.
     Claim(Box<Pin>, Existing),
     /// Writes a shard or a cluster DAG, with a claim of the running upload that needs it.
@@ -99,7 +99,7 @@ pub(crate) enum Change {
 
 /// What a removal does to the claims of tokens with the scope `own`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Guests {
+pub enum Guests {
     /// They end too. This is a takedown.
     Ended,
     Spared,
@@ -107,7 +107,7 @@ pub(crate) enum Guests {
 
 /// Where the content of a pin comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     /// The content is somewhere in IPFS, possibly only in this peer's daemon.
     Network,
     /// A client has just stored the root block in this peer's daemon.
@@ -120,7 +120,7 @@ pub(crate) enum Source {
 }
 
 impl Request {
-    pub(crate) fn new(cid: Cid, party: Party, change: Change) -> Self {
+    pub fn new(cid: Cid, party: Party, change: Change) -> Self {
         Self {
             cid,
             party,
@@ -139,7 +139,7 @@ impl Request {
         }
     }
 
-    pub(crate) fn claim(party: Party, pin: Pin, options: Existing) -> Self {
+    pub fn claim(party: Party, pin: Pin, options: Existing) -> Self {
         Self::new(pin.cid, party, Change::Claim(Box::new(pin), options))
     }
 

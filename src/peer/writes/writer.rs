@@ -43,7 +43,7 @@ use crate::tokens::Tokens;
 const MAX_ATTEMPTS: usize = 64;
 
 /// The only component that changes the claims and options of pins.
-pub(crate) struct PinWriter {
+pub struct PinWriter {
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
     tracker: Tracker,
@@ -57,11 +57,11 @@ pub(crate) struct PinWriter {
     rate_limit: RateLimit,
     quotas: Arc<Quotas>,
     hooks: WeakHooks,
-    pub(crate) reader: Arc<PinReader>,
-    pub(crate) shards: Arc<ShardedPins>,
-    pub(crate) replicas: Arc<ReplicaCounter>,
+    pub reader: Arc<PinReader>,
+    pub shards: Arc<ShardedPins>,
+    pub replicas: Arc<ReplicaCounter>,
     pub(crate) protector: Arc<Protector>,
-    pub(crate) acknowledger: Arc<Acknowledger>,
+    pub acknowledger: Arc<Acknowledger>,
 }
 
 impl PinWriter {
@@ -73,7 +73,7 @@ impl PinWriter {
         shards: &Arc<ShardedPins>,
         acknowledger: &Arc<Acknowledger>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
             tracker: handles.tracker.clone(),
@@ -92,11 +92,14 @@ impl PinWriter {
             replicas: ReplicaCounter::new(&handles.placement, reader, shards),
             protector: Protector::new(handles),
             acknowledger: Arc::clone(acknowledger),
-        })
+        });
+
+        super::coordinator::serve(&handles.calls, &this);
+        this
     }
 
     /// Applies a request. Returns the pin as it was written, or as it was before a removal.
-    pub(crate) fn apply(&self, request: Request) -> BoxFuture<'_, Result<Pin>> {
+    pub fn apply(&self, request: Request) -> BoxFuture<'_, Result<Pin>> {
         Box::pin(self.run(request))
     }
 
@@ -274,7 +277,7 @@ impl PinWriter {
 
     /// Returns the existing pin, or the reason why [`Self::apply`] would refuse a request. Changes
     /// nothing.
-    pub(crate) async fn check(&self, request: &mut Request) -> Result<Option<Pin>> {
+    pub async fn check(&self, request: &mut Request) -> Result<Option<Pin>> {
         refuse_follower(&self.config)?;
         self.authorise(request)?;
         self.clock.check(request).await?;
@@ -286,7 +289,7 @@ impl PinWriter {
     }
 
     /// Returns whether a pin of this CID has been written, and is not in the pinset yet.
-    pub(crate) fn is_pending(&self, cid: &Cid) -> bool {
+    pub fn is_pending(&self, cid: &Cid) -> bool {
         self.pending.is_written(cid)
     }
 
@@ -390,7 +393,7 @@ impl PinWriter {
     }
 
     /// Records in a copy of a pin which claims of an earlier release are those of guests.
-    pub(crate) fn mark_guests(&self, pin: &mut Pin) {
+    pub fn mark_guests(&self, pin: &mut Pin) {
         let guests = self.guests_of(Some(pin));
         if guests.is_empty() {
             return;

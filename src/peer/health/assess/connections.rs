@@ -8,8 +8,8 @@ use crate::health::diagnosis::{ConnectionFailure, Diagnosis};
 use crate::health::facts::Member;
 use crate::health::problem::Problem;
 
-/// Returns problems that cover each broken link once. The member with the most broken links comes
-/// first, so a daemon that nobody reaches is one problem.
+/// Returns problems that cover each broken connection once. The member with the most broken
+/// connections comes first, so a daemon that nobody reaches is one problem.
 pub(super) fn connection_problems(members: &[&Member]) -> Vec<Problem> {
     let mut members = members.to_vec();
     members.retain(|member| needs_connections(member));
@@ -28,15 +28,15 @@ pub(super) fn connection_problems(members: &[&Member]) -> Vec<Problem> {
     problems
 }
 
-/// Returns whether a member's broken links are a problem of their own. A lower cluster has more
-/// daemons than the one that was tested.
+/// Returns whether a member's broken connections are a problem of their own. A lower cluster has
+/// more daemons than the one that was tested.
 fn needs_connections(member: &Member) -> bool {
     let is_reported_already = !member.works() || member.is_exposed || member.is_isolated;
     member.is_trusted && !is_reported_already && !member.is_drained() && !member.has_lower_cluster
 }
 
-/// Maps the index of each member with broken links to the indexes of their other ends. The report
-/// of one end is enough, because Go peers report nothing.
+/// Maps the index of each member with broken connections to the indexes of their other ends. The
+/// report of one end is enough, because Go peers report nothing.
 fn broken_connections(members: &[&Member]) -> BTreeMap<usize, BTreeSet<usize>> {
     let indexes: HashMap<PeerId, usize> = members.iter().map(|member| member.id).zip(0..).collect();
 
@@ -67,7 +67,7 @@ fn connection_problem(member: &Member, others: &[&Member]) -> Problem {
     member.has(Problem::new(Diagnosis::LinkBroken { others, failures }))
 }
 
-/// Returns the failure that the starting end of a link reports.
+/// Returns the failure that the starting end of a connection reports.
 fn failure(from: &Member, to: &Member) -> Option<ConnectionFailure> {
     let unreachable = &from.report()?.unreachable;
     let daemon = unreachable.iter().find(|daemon| daemon.member == to.id)?;

@@ -80,7 +80,7 @@ fn report_notes(members: &[&Member]) -> Vec<String> {
     for member in members.iter().filter(|member| member.works()) {
         let explained = |cause: &str| format!("{} ({})", member.label(), cause.replace('\n', " "));
         match &member.report {
-            Err(cause) => silent.push(explained(cause)),
+            Err(cause) => silent.push(explained(&cause.message)),
             Ok(reported) if !reported.report.gap.is_empty() => {
                 partial.push(explained(&reported.report.gap));
             }

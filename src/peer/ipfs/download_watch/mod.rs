@@ -212,7 +212,7 @@ impl DownloadWatch {
             );
         }
 
-        // If the connection is missing now, the test of the link dials it or finds the cause.
+        // If the connection is missing now, the test of the connection dials it or finds the cause.
         if renewal != Renewal::Needless {
             self.connect_daemons.notify_one();
         }

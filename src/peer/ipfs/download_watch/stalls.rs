@@ -215,7 +215,8 @@ impl Stalls {
             return false;
         }
 
-        // A member that only lists a pin may have lost its blocks, which is no fault of the link.
+        // A member that only lists a pin may have lost its blocks, which is no fault of the
+        // connection.
         let is_fault =
             wait.n_renewals >= RENEWALS_BEFORE_REPORT && wait.holder.evidence == Evidence::Block;
         let is_new_fault = is_fault && !wait.is_reported;

@@ -108,17 +108,17 @@ async fn listing_describes_missing_and_foreign_entries() {
             .unwrap(),
         b"ex"
     );
-    for (path, kind) in [
-        ("", ErrorKind::BadRequest),
-        ("b", ErrorKind::NotFound),
-        ("x", ErrorKind::NotFound),
+    for (path, code) in [
+        ("", Code::BadRequest),
+        ("b", Code::NotFound),
+        ("x", Code::NoPath),
     ] {
         assert_eq!(
             read(request(&blocks, path.as_bytes()), middle.clone())
                 .await
                 .unwrap_err()
-                .kind,
-            kind,
+                .code,
+            code,
             "{path}"
         );
     }
@@ -126,8 +126,8 @@ async fn listing_describes_missing_and_foreign_entries() {
         read(request(&blocks, b""), ContentFormat::Car)
             .await
             .unwrap_err()
-            .kind,
-        ErrorKind::NotFound
+            .code,
+        Code::NotFound
     );
 }
 

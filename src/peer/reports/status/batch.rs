@@ -44,7 +44,7 @@ impl Breakers {
 }
 
 impl StatusQueries {
-    pub(crate) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+    pub async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
         let asked = if local { &[] } else { cids };
         let (own, prefetched) = tokio::join!(self.tracker.statuses(cids), self.prefetch(asked));
 

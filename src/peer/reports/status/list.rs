@@ -65,7 +65,7 @@ struct Listing {
 }
 
 impl StatusQueries {
-    pub(crate) fn status_all(
+    pub fn status_all(
         self: &Arc<Self>,
         filter: TrackerStatus,
         local: bool,
@@ -80,7 +80,7 @@ impl StatusQueries {
 
     /// Queues every failed operation again, on this peer or on all members, and lists the affected
     /// pins.
-    pub(crate) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
+    pub fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
         self.list(Subject::Recovered, local)
     }
 

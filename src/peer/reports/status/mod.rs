@@ -76,7 +76,7 @@ impl RowError {
 type Rows = BoxStream<'static, Result<PinInfo, RowError>>;
 
 /// Collects pin statuses from the members.
-pub(crate) struct StatusQueries {
+pub struct StatusQueries {
     peer: PeerId,
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
@@ -100,6 +100,8 @@ impl StatusQueries {
         shards: &Arc<ShardedPins>,
         scratch: PathBuf,
     ) -> Arc<Self> {
+        handles.calls.serve(&handles.tracker, pages::serve);
+
         Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
@@ -116,7 +118,7 @@ impl StatusQueries {
         })
     }
 
-    pub(crate) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+    pub async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         self.status_with(cid, local, self.tracker.status(&cid), &Prefetched::new())
             .await
     }
@@ -275,7 +277,7 @@ impl StatusQueries {
 
     /// Streams a member's status rows. The stream ends after the first error.
     fn request_rows(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
-        let replies = self.members.request_list(peer, call, arguments);
+        let replies = self.members.request_list(peer, call.method(), arguments);
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
             let (this, mut replies) = state?;
             loop {
@@ -381,7 +383,7 @@ impl StatusQueries {
         }
     }
 
-    pub(crate) async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+    pub async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         if local {
             return self.recover_local(&cid).await.map(PinInfo::into_global);
         }
@@ -410,7 +412,7 @@ impl StatusQueries {
 
     /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If
     /// the consensus cannot compare the two pinsets, the statuses of all pins are scanned.
-    pub(crate) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
+    pub fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let infos = async move {
             if !this.members.roster().await?.present.contains(&other) {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use cluster_types::{Cid, PeerId, PinInfo};
 use futures::{StreamExt as _, stream};
-use net::rpc::{self, Call};
+use net::rpc::{self, Call, Encoding, Failure, Method};
+use tracker::Tracker;
 use wire::key;
 use wire::status_page::{self, Page, Range, Request};
 
@@ -19,6 +20,40 @@ const MIN_TIMED_ROWS: usize = 256;
 
 /// A page of large pins ends early, but not before it has this many bytes.
 const MIN_SHORT_PAGE_BYTES: usize = 64 << 10;
+
+/// Asks for several statuses at once. Go peers reject this argument of `PinTracker.Status`.
+pub(super) struct GetPage(Request);
+
+impl rpc::Request for GetPage {
+    type Reply = Page;
+    const METHOD: Method = Call::Status.method().variant();
+    const ENCODING: Encoding<Self> = Encoding::<Self> {
+        write: |request| status_page::encode_request(&request.0),
+        read: |data| Ok(status_page::decode_request(data).map(Self)),
+        write_reply: status_page::encode,
+        read_reply: |request, data, from| match &request.0 {
+            Request::Cids(cids) => status_page::decode(data, from, cids.len()),
+            Request::Range(range) => status_page::decode(data, from, range.n_pins),
+        },
+    };
+}
+
+pub(super) async fn serve(tracker: Tracker, GetPage(request): GetPage) -> Result<Page, Failure> {
+    match request {
+        Request::Cids(cids) => Ok(Page {
+            rows: tracker.statuses(&cids).await,
+            last: None,
+        }),
+        // The caller takes this for the rejection of a Go peer, and asks for a whole list.
+        Request::Range(range) if range.after.is_none() && !tracker.offers_pages() => {
+            Err(Failure::Argument("this peer offers no pages".into()))
+        }
+        Request::Range(range) => tracker
+            .status_page(range, None)
+            .await
+            .map_err(Failure::method),
+    }
+}
 
 /// The position in the pinset of one member.
 pub(super) struct Walk {
@@ -53,22 +88,15 @@ impl StatusQueries {
         request: &Request,
         limit: Option<Duration>,
     ) -> Result<Option<Page>, RowError> {
-        let argument = status_page::encode_request(request);
-        let reply = match self
+        let page = match self
             .members
-            .request(peer, Call::Status, &argument, limit)
+            .send(peer, &GetPage(request.clone()), limit)
             .await
         {
-            Ok(reply) => reply,
+            Ok(page) => page,
             Err(rpc::Error::Server(_)) => return Ok(None),
             Err(cause) => return Err(to_row_error(cause)),
         };
-
-        let max_rows = match request {
-            Request::Cids(cids) => cids.len(),
-            Request::Range(range) => range.n_pins,
-        };
-        let page = status_page::decode(&reply, peer, max_rows).map_err(RowError::failed)?;
 
         let is_oversized = |row: &PinInfo| self.is_oversized(row, wire::status::encode(row).len());
         if !self.consensus.is_trusted(&peer) && page.rows.iter().any(is_oversized) {

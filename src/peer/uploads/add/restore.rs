@@ -17,7 +17,7 @@ use crate::writes::{Change, Request};
 impl Uploads {
     /// Restores an archived pin, with a CAR file of its content if there is one. Returns the pin of
     /// the pinset.
-    pub(crate) async fn restore(
+    pub async fn restore(
         self: &Arc<Self>,
         mut pin: Pin,
         client: Client,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, Result};
-use cluster_types::{Block, Cid, Party, PeerId, PinOptions};
+use cluster_types::{Block, Cid, PeerId, PinOptions};
 use futures::{TryStreamExt as _, future};
 use ipld::adder::{Guard, Host as _};
 use parking_lot::Mutex;
@@ -19,18 +19,18 @@ const BATCH_BLOCKS: usize = 16;
 /// Blocks that are stored, and wait for their pin. Dropping this ends their protection in the local
 /// daemon.
 #[derive(Default)]
-pub(crate) struct Staged {
-    pub(crate) root: Cid,
+pub struct Staged {
+    pub root: Cid,
     /// The peers that protect the blocks.
-    pub(crate) holders: Vec<PeerId>,
+    pub holders: Vec<PeerId>,
     /// The peers that have taken the blocks, whether or not they protect them.
-    pub(crate) receivers: Vec<PeerId>,
+    pub receivers: Vec<PeerId>,
     guard: Option<Box<dyn Guard>>,
 }
 
 impl Staged {
     /// Keeps the blocks protected, because their pin has been written or may have been.
-    pub(crate) fn submitted(&mut self) {
+    pub fn submitted(&mut self) {
         if let Some(guard) = self.guard.take() {
             guard.submitted();
         }
@@ -59,7 +59,7 @@ impl Staging {
 
 impl Uploads {
     /// Imports files into one directory, and stores that on `destinations`.
-    pub(crate) async fn stage_files(
+    pub async fn stage_files(
         self: &Arc<Self>,
         mut upload: FolderUpload,
         client: Client,
@@ -82,7 +82,7 @@ impl Uploads {
     }
 
     /// Stores the new blocks of the pin `root` on `destinations`.
-    pub(crate) async fn stage_blocks(
+    pub async fn stage_blocks(
         self: &Arc<Self>,
         root: Cid,
         blocks: Vec<Block>,

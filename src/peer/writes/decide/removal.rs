@@ -80,14 +80,14 @@ pub(super) fn supersede(
 /// Ends all claims but those of published names and of recent links in MFS. A pin that only such
 /// links keep is removed too, because their peer may be lost.
 ///
-/// The claim of a link into a published name stays, unless the pin exists only for such links.
+/// The claim of a share of a published name stays, unless the pin exists only for such shares.
 pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) -> Result<()> {
     let n_claims = claims.len();
     claims.retain(|claim| {
         let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !existing.is_internal();
         let is_version = VersionClaim::of(&claim.party, &existing.cid).is_some()
             || FolderHold::of(&claim.party).is_some() && existing.has_versions();
-        let is_shared = claim.party.as_link().is_some() && !existing.is_internal();
+        let is_shared = claim.party.as_share().is_some() && !existing.is_internal();
         is_kept_link || is_version || is_shared || claim.is_guest && guests == Guests::Spared
     });
     if claims.len() < n_claims {
