@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::api::ClusterApi;
 use cluster_compat::config::HttpApi;
 use cluster_compat::testing::golden::{Answer, Step};
 use cluster_compat::testing::served::{LIMIT, Served};
