@@ -61,7 +61,7 @@ pub struct StorageProbe {
     tracker: Tracker,
     publisher: Arc<MetricPublisher>,
     /// Unset if the peer has no embedded IPFS node.
-    pub(super) node: OnceLock<NodeProbe>,
+    pub node: OnceLock<NodeProbe>,
     /// The fault of each [`Target`]. The lock is never held across an await.
     faults: Mutex<[Option<StorageFault>; 2]>,
     /// The lock is never held across an await.

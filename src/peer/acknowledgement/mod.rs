@@ -141,7 +141,7 @@ impl Acknowledger {
 
     /// Waits until two machines have a pin and its content. `is_here` says whether this peer's daemon
     /// is known to keep that content.
-    pub(crate) async fn wait_for_content(
+    pub async fn wait_for_content(
         &self,
         pin: &Pin,
         is_here: bool,

@@ -81,7 +81,7 @@ pub struct Archives {
     sync: Arc<PinsetSync>,
     tracker: Tracker,
     /// The settings in this peer's configuration. Set once during startup.
-    pub(super) configured: OnceLock<ClusterSettings>,
+    pub configured: OnceLock<ClusterSettings>,
     /// The lock is never held across an await.
     refreshed_at: Mutex<Option<Instant>>,
 }

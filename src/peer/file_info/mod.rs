@@ -51,7 +51,7 @@ pub(super) fn start(
 /// Serves the requests of clients.
 pub struct FileInfos {
     /// Set once during startup.
-    pub(super) public_hosts: std::sync::OnceLock<cluster_api::PublicHosts>,
+    pub public_hosts: std::sync::OnceLock<cluster_api::PublicHosts>,
     pub(super) config: Arc<config::Cluster>,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) acknowledger: Arc<Acknowledger>,

@@ -71,7 +71,7 @@ pub struct Health {
     placement: Placement,
     sync: Arc<PinsetSync>,
     readiness: Arc<Readiness>,
-    pub(super) reports: Arc<Reports>,
+    pub reports: Arc<Reports>,
     sources: Arc<SourceWatch>,
     n_changes: AtomicU64,
     pub(super) shard_keeper: Arc<ShardKeeper>,

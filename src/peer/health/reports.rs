@@ -118,7 +118,7 @@ struct Slot {
 }
 
 /// Produces this peer's report, and caches those of all members.
-pub(crate) struct Reports {
+pub struct Reports {
     peer: PeerId,
     name: String,
     reuse_for: Duration,
@@ -135,10 +135,10 @@ pub(crate) struct Reports {
     /// The pool of `memory_limit`, if there is a limit.
     memory: Option<Pool>,
     /// Unset if the peer has no embedded IPFS node.
-    pub(crate) store: OnceLock<StoreReporter>,
+    pub store: OnceLock<StoreReporter>,
     /// Unset if the peer has no embedded IPFS node.
-    pub(crate) network_fault: OnceLock<FaultReporter>,
-    pub(crate) denylist_fault: OnceLock<FaultReporter>,
+    pub network_fault: OnceLock<FaultReporter>,
+    pub denylist_fault: OnceLock<FaultReporter>,
     pub(super) adopted: Arc<AdoptedPins>,
     tasks: Tasks,
     /// The lock is never held across an await.

@@ -428,7 +428,7 @@ impl MemberClient {
 /// The parsed value of a `ping` metric.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Ping {
-    pub(crate) peer_name: String,
+    pub peer_name: String,
     pub(crate) ipfs_id: Option<PeerId>,
     pub(crate) ipfs_addresses: Vec<Multiaddr>,
 }

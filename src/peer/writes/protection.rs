@@ -22,7 +22,7 @@ use crate::ipfs::gc_windows::GcWindows;
 const CANCEL_DELAY: Duration = Duration::from_secs(1);
 
 /// Creates the guards of new pins.
-pub(crate) struct Protector {
+pub struct Protector {
     consensus: Arc<dyn Consensus>,
     ipfs: kubo::Client,
     tracker: Tracker,
@@ -32,12 +32,12 @@ pub(crate) struct Protector {
     pub(super) locks: CidLocks,
     /// Whether the proxy is in `kubo` mode, in which stored content is pinned in the daemon before
     /// the response.
-    pub(crate) is_kubo_mode: AtomicBool,
+    pub is_kubo_mode: AtomicBool,
 }
 
 /// Guards the content of one pin. Unless it is committed, dropping it restores what the daemon had
 /// before.
-pub(crate) struct Protection {
+pub struct Protection {
     protector: Arc<Protector>,
     cid: Cid,
     /// Set if the request has made a pin in the daemon, to whether the daemon had a direct pin

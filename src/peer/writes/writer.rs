@@ -60,7 +60,7 @@ pub struct PinWriter {
     pub reader: Arc<PinReader>,
     pub shards: Arc<ShardedPins>,
     pub replicas: Arc<ReplicaCounter>,
-    pub(crate) protector: Arc<Protector>,
+    pub protector: Arc<Protector>,
     pub acknowledger: Arc<Acknowledger>,
 }
 
