@@ -83,7 +83,7 @@ pub enum Error {
 
 impl Error {
     /// Returns a function that wraps an error in [`Error::Step`], for use with `map_err`.
-    fn step<E: std::fmt::Display>(step: &'static str) -> impl Fn(E) -> Self {
+    pub(crate) fn step<E: std::fmt::Display>(step: &'static str) -> impl Fn(E) -> Self {
         move |cause| Self::Step {
             step,
             cause: cause.to_string(),
@@ -170,10 +170,7 @@ const MAX_CLIENTS: u64 = 16_384;
 async fn database_failure() -> Error {
     let cause = store::fatal::failure().await;
     error!(target: "service", "stopping: {cause}");
-    Error::Step {
-        step: "using the database",
-        cause,
-    }
+    Error::step("using the database")(cause)
 }
 
 /// Runs an IPFS node without a cluster peer, until a signal or a shutdown request on its RPC API

@@ -1,11 +1,12 @@
 //! Connects the peer's published names to the embedded node's gateway, to IPNS and to the sources
 //! that they follow.
 
+use std::error::Error;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use base::task::{Tasks, spawn_blocking};
-use cluster_compat::config::{self, Config, Env, Names, read_text};
+use cluster_compat::config::{Config, Env, Names, read_text};
 use cluster_compat::types::Cid;
 use cluster_types::api;
 use files::PublishedNames;
@@ -120,15 +121,13 @@ impl Following {
             seen = now;
 
             let path = path.to_owned();
-            let cause = match spawn_blocking(move || load(&path)).await {
-                Ok(Ok(names)) => {
-                    self.apply(names);
-                    continue;
+            let loaded = spawn_blocking(move || load(&path)).await;
+            match loaded.unwrap_or_else(|cause| Err(cause.into())) {
+                Ok(names) => self.apply(names),
+                Err(cause) => {
+                    warn!(target: "service", "the followed names stay as they are: {cause}");
                 }
-                Ok(Err(cause)) => cause.to_string(),
-                Err(cause) => cause.to_string(),
-            };
-            warn!(target: "service", "the followed names stay as they are: {cause}");
+            }
         }
     }
 }
@@ -138,7 +137,7 @@ async fn modified_at(path: &Path) -> Option<SystemTime> {
 }
 
 /// Performs blocking I/O.
-fn load(path: &Path) -> Result<Names, config::Error> {
+fn load(path: &Path) -> Result<Names, Box<dyn Error + Send + Sync>> {
     let directory = path.parent().unwrap_or(path);
     let config = Config::parse(&read_text(path)?, directory, &Env::process())?;
     Ok(config.names.value)

@@ -23,10 +23,7 @@ pub(super) fn log_file(folder: &Path) -> String {
 
 /// Runs the peer until the user exits the shell or a signal arrives.
 pub(super) async fn run(args: RunArgs) -> Result<Ended, Error> {
-    let signals = Signals::listen_beside_a_shell().map_err(|cause| Error::Step {
-        step: "listening for signals",
-        cause: cause.to_string(),
-    })?;
+    let signals = Signals::listen_beside_a_shell().map_err(Error::step("listening for signals"))?;
 
     // A signal may stop the peer while the line editor has the terminal in raw mode, so the
     // settings are restored below.

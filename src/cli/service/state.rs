@@ -74,8 +74,8 @@ async fn write_export(context: &Context, run: &Run) -> Result<(), Failure> {
 /// Writes the pins to `file`, or to standard output if that is empty. Returns their number.
 fn write_file(source: Exported, file: &str) -> Result<u64, Failure> {
     let path = Path::new(file);
-    let replacement = as_caller(|| Replacement::begin(path))
-        .map_err(|cause| Failure::new("creating output file", go_error("open", path, &cause)))?;
+    let replacement =
+        as_caller(|| Replacement::begin(path)).map_err(|cause| uncreatable(path, &cause))?;
 
     let Some(mut replacement) = replacement else {
         let create = |path: &Path| open_private(File::options().write(true).truncate(true), path);
@@ -404,16 +404,15 @@ fn output(
     }
 
     let created = as_caller(|| create(Path::new(path)));
-    let file = created.map_err(|reason| {
-        Failure::new(
-            "creating output file",
-            go_error("open", Path::new(path), &reason),
-        )
-    })?;
+    let file = created.map_err(|cause| uncreatable(Path::new(path), &cause))?;
     Ok(Box::new(BufWriter::with_capacity(
         OUTPUT_BUFFER_BYTES,
         file,
     )))
+}
+
+fn uncreatable(path: &Path, cause: &std::io::Error) -> Failure {
+    Failure::new("creating output file", go_error("open", path, cause))
 }
 
 /// Syncs an output file to disk, because the user's next command may delete the state. Pipes and

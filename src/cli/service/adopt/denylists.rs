@@ -54,7 +54,7 @@ impl Denylists {
 
     fn add(&mut self, prefix: &str, parent: &Path) -> Result<(), Error> {
         let dir = parent.join("denylists");
-        for path in ::node::denylists_in(&dir).map_err(Error::node)? {
+        for path in ::node::denylists_in(&dir)? {
             let relative = path.strip_prefix(&dir).unwrap_or(&path).to_string_lossy();
             let name = format!("{prefix}-{}", relative.replace('/', "%2F"));
             self.lists.push((name, read_text(&path)?));

@@ -24,9 +24,8 @@ pub(super) enum Error {
     Store(#[from] ::blockstore::Error),
     #[error(transparent)]
     Datastore(#[from] gostore::Error),
-    /// The node cannot read or write its keys or its denylists.
-    #[error("{0}")]
-    Node(Cause),
+    #[error(transparent)]
+    Node(#[from] ::node::Error),
     /// The process cannot switch between its own user and the caller.
     #[error(transparent)]
     Rights(io::Error),
@@ -69,12 +68,6 @@ pub(super) enum Error {
         free: u64,
         advice: &'static str,
     },
-}
-
-impl Error {
-    pub(super) fn node(cause: impl Into<Cause>) -> Self {
-        Self::Node(cause.into())
-    }
 }
 
 /// Returns a closure for `map_err` that puts a path before an error.

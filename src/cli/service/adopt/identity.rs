@@ -35,7 +35,7 @@ pub(super) fn check(kubo: &Repository, config: &Config) -> Result<(), Error> {
         return Err(Error::SameDirectory(kubo.dir.clone()));
     }
 
-    let own_key = swarm_key::find(&config.embedded, &config.folder).map_err(Error::node)?;
+    let own_key = swarm_key::find(&config.embedded, &config.folder)?;
     if own_key
         .zip(kubo.swarm_key)
         .is_some_and(|(own, other)| own != other)
@@ -59,8 +59,8 @@ pub(super) fn install(
     left: &mut Leftovers,
 ) -> Result<usize, Error> {
     if let Some(key) = &kubo.swarm_key {
-        swarm_key::save(&config.folder, key).map_err(Error::node)?;
-        swarm_key::require(&config.folder).map_err(Error::node)?;
+        swarm_key::save(&config.folder, key)?;
+        swarm_key::require(&config.folder)?;
     }
 
     let path = identity_path(config);

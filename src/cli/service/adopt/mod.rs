@@ -38,13 +38,11 @@ use self::denylists::Denylists;
 use self::error::{Error, advise, in_file};
 use self::repository::Repository;
 use super::{Context, NAME, help, owner, release_lock, up};
-use crate::cli::exit::{Failure, failed, print, print_error};
+use crate::cli::exit::{Failure, print, print_error};
 use crate::cli::paths;
 use crate::cli::table::{Command, Flag, Run, Values};
 use crate::daemon::allow_open_files;
 use crate::daemon::service_json::read_to_rewrite;
-
-const OPERATION: &str = "adopting Kubo's repository";
 
 const ACCEPTS_LOSS: &str = "accept-lost-restrictions";
 
@@ -117,7 +115,7 @@ impl Leftovers {
 
 /// Runs `job` with the rights of the user who started the program, because Kubo often has a user of
 /// its own.
-fn as_caller<T>(job: impl FnOnce() -> Result<T, String>) -> Result<T, Error> {
+fn as_caller<T>(job: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     owner::as_caller(|| Ok(job())).map_err(Error::Rights)?
 }
 
@@ -145,7 +143,7 @@ pub(super) async fn run(context: &Context, run: &Run) -> Result<(), Failure> {
     };
     let dir = std::path::absolute(&dir)
         .map_err(in_file(&dir))
-        .map_err(failed(OPERATION))?;
+        .map_err(fail)?;
 
     let lock = context.lock()?;
     let result = adopt(context, &dir, &run.flags).await;
@@ -252,7 +250,7 @@ async fn adopt(context: &Context, dir: &Path, flags: &Values) -> Result<(), Fail
 }
 
 fn fail(cause: impl Display) -> Failure {
-    Failure::new(OPERATION, cause)
+    Failure::new("adopting Kubo's repository", cause)
 }
 
 /// Reports a step that failed while the marker keeps the node from starting.

@@ -81,7 +81,7 @@ impl Repository {
             folder: dir.to_owned(),
             ..Embedded::default()
         };
-        let swarm_key = swarm_key::find(&as_node, dir).map_err(Error::node)?;
+        let swarm_key = swarm_key::find(&as_node, dir)?;
 
         let _lock = RepoLock::take(dir)?;
         let opened = gostore::Store::open(&dir.join(datastore), scratch);
@@ -115,7 +115,7 @@ impl Repository {
 fn read_keys(dir: &Path, left: &mut Leftovers) -> Result<Vec<(String, PrivateKey)>, Error> {
     let keystore = Keystore::new(dir);
     let mut keys = Vec::new();
-    for name in keystore.names().map_err(Error::node)? {
+    for name in keystore.names()? {
         match keystore.get(&name) {
             Ok(key) => keys.extend(key.map(|key| (name, key))),
             Err(cause) => left.lose(format!("the IPNS key {name:?}: {cause}")),
@@ -182,8 +182,8 @@ mod tests {
             json!({"mounts": [blocks, {"mountpoint": "/", "path": "d", "type": "levelds"}], "type": "mount"})
         };
         assert_eq!(
-            layout(&mounts("flatfs")),
-            Ok(("b".to_owned(), "d".to_owned()))
+            layout(&mounts("flatfs")).unwrap(),
+            ("b".to_owned(), "d".to_owned())
         );
         assert!(
             layout(&mounts("s3ds"))

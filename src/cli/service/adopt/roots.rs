@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::super::Context;
 use super::repository::Repository;
-use super::{Leftovers, OPERATION, on_threads};
-use crate::cli::exit::{Failure, failed};
+use super::{Leftovers, fail, on_threads};
+use crate::cli::exit::Failure;
 use crate::daemon::{ADOPTED_PINS, offline};
 
 /// Number of threads that write pins, whose writes then share one sync.
@@ -149,7 +149,7 @@ pub(super) async fn offer_to_cluster(
     if !is_new || offline::has_database(&config) {
         let list: String = pins.map(|(cid, pin)| list_line(cid, pin)).collect();
         let path = context.folder.join(ADOPTED_PINS);
-        write_private(&path, &list).map_err(failed(OPERATION))?;
+        write_private(&path, &list).map_err(fail)?;
         return Ok(format!(
             "The node keeps Kubo's pins. To add those that the cluster lacks to its pinset, run \
              `ipfs-cluster-ctl pin import {}`.\n",
@@ -159,9 +159,8 @@ pub(super) async fn offer_to_cluster(
 
     let pins = pins.map(|(cid, pin)| Ok(cluster_pin(*cid, pin, &config, identity.id)));
     let mut export = Vec::new();
-    ::state::export_pins(pins, &mut export).map_err(failed(OPERATION))?;
-    offline::import(&config, identity.id, &export[..], &Default::default())
-        .map_err(failed(OPERATION))?;
+    ::state::export_pins(pins, &mut export).map_err(fail)?;
+    offline::import(&config, identity.id, &export[..], &Default::default()).map_err(fail)?;
     Ok("Kubo's pins are the pinset of the new cluster.\n".to_owned())
 }
 

@@ -11,8 +11,8 @@ use super::super::storage::LIMIT_VARIABLE;
 use super::repository::Repository;
 use super::roots::is_empty_directory;
 use super::translate::{Adopter, Translation, embedded, network, translate};
-use super::{Leftovers, OPERATION, denylists, fail};
-use crate::cli::exit::{Failure, failed};
+use super::{Leftovers, denylists, fail};
+use crate::cli::exit::Failure;
 use crate::daemon::service_json::read_to_rewrite;
 
 /// The copy of `service.json` with which a peer can go back to Kubo.
@@ -26,14 +26,12 @@ pub(super) async fn load(context: &Context) -> Result<Config, Failure> {
             "the configuration comes from {source}, so it cannot be switched; use a local \
              service.json"
         );
-        return Err(Failure::new(OPERATION, cause));
+        return Err(fail(cause));
     }
 
     if !config.embedded.present {
         config.embedded.present = true;
-        config
-            .apply_env(&context.env, true)
-            .map_err(failed(OPERATION))?;
+        config.apply_env(&context.env, true).map_err(fail)?;
     }
     Ok(config)
 }
@@ -44,7 +42,7 @@ pub(super) fn plan(
     config: &Config,
     is_new: bool,
 ) -> Result<Translation, Failure> {
-    let own_key = swarm_key::find(&config.embedded, &config.folder).map_err(failed(OPERATION))?;
+    let own_key = swarm_key::find(&config.embedded, &config.folder).map_err(fail)?;
     let is_private = own_key.or(kubo.swarm_key).is_some();
     let peer = Adopter {
         config,
