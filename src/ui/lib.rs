@@ -2,8 +2,8 @@
 //!
 //! The files need no authentication, because they contain no cluster data. The UI signs in and
 //! fetches all data from the API itself, so the browser never stores credentials that it would
-//! attach to other sites' requests. Apart from the download form, all other requests pass through to
-//! the API unchanged.
+//! attach to other sites' requests. Apart from the download form, all other requests pass through
+//! to the API unchanged.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ const UI_PREFIX: &str = "/ui/";
 const DOWNLOAD_FORM: &str = "/ui/download";
 
 /// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of
-/// strings to markup. Previews are `data:` URLs, or blobs with a fixed media type. The download form
-/// targets a hidden frame.
+/// strings to markup. Previews are `data:` URLs, or blobs with a fixed media type. The download
+/// form targets a hidden frame.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' \
     data: blob:; media-src blob:; frame-src 'self' blob:; connect-src 'self'; base-uri 'none'; \
     form-action 'self'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types \
