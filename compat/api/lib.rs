@@ -52,7 +52,7 @@ pub use self::allocations::resolve_allocations;
 pub use self::cluster::ClusterApi;
 pub use self::direct::keep_recursive;
 pub use self::files::{Files, PublicHosts};
-pub use self::names::{FolderUpload, NameApi, Publication, current_version};
+pub use self::names::{FolderUpload, NameApi, Publication};
 pub use self::operations::{EventFeed, Operations};
 pub use self::session::{Access, Limit, Session};
 

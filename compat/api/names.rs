@@ -3,10 +3,10 @@
 use async_trait::async_trait;
 use cluster_types::{
     AddParams, ChangedFolder, Cid, FolderMoment, FolderRequest, ImportOptions, NameVersion,
-    PathVersion, Pin, PublishedName, RemovedPath, check_published_name,
+    PathVersion, Pin, PublishedName, RemovedPath,
 };
 
-use super::{Error, Result, Upload};
+use super::{Result, Upload};
 
 /// The content of a new version.
 #[non_exhaustive]
@@ -90,24 +90,4 @@ pub trait NameApi: Send + Sync {
     /// `is_recursive`.
     async fn purge_path(&self, name: &str, path: &str, is_recursive: bool)
     -> Result<ChangedFolder>;
-}
-
-/// Returns the CID to which a name points, or `None` if the text is not a published name. For a
-/// folder, that is the version with the latest changes.
-pub async fn current_version(names: &dyn NameApi, name: &str) -> Result<Option<Cid>> {
-    if check_published_name(name).is_err() {
-        return Ok(None);
-    }
-
-    let published = match names.get(name).await {
-        Ok(published) => published,
-        Err(error) if error.is_not_found() => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    match published.latest.or(published.current) {
-        Some(version) => Ok(Some(version.cid)),
-        None => Err(Error::internal(format!(
-            "no version of {name} has its replicas yet; `names ls {name}` lists the versions"
-        ))),
-    }
 }

@@ -7,6 +7,6 @@ pub use cluster_api::{
     Existing, FAILURE_HEADER, FetchLimits, FetchProgress, Files, Import, Items, Limit, LocalBlocks,
     MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED, NameApi, Operations,
     PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_ERROR_CODES, PREFERS_REASONS, PinRequest, PublicHosts,
-    Publication, Requester, Result, Session, SpaceRemedy, Upload, current_version, is_no_space,
-    no_space_message, page_among, split_reason, with_reason, without_reasons,
+    Publication, Requester, Result, Session, SpaceRemedy, Upload, is_no_space, no_space_message,
+    page_among, split_reason, with_reason, without_reasons,
 };
