@@ -40,6 +40,7 @@ use self::names::ipns::IpnsPublisher;
 use self::names::publisher::Publisher;
 use self::shares::Shares;
 pub use self::shares::{AddressFinder, ShareAddresses};
+pub use self::undo::IsStored;
 use self::undo::Undo;
 pub use self::view::View;
 

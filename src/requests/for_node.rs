@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster_api::{Error, Result};
 use cluster_types::{Cid, PeerId, Pin};
+use files::IsStored;
 use futures::future::BoxFuture;
 use peer::TrashedDag;
 
@@ -76,9 +77,7 @@ impl Cluster {
 
     /// Returns a function that lists the removed pins of which the node has the root. It performs
     /// blocking I/O.
-    pub fn trash(
-        &self,
-    ) -> impl Fn(&dyn Fn(&Cid) -> bool) -> Result<Vec<TrashedDag>> + Send + Sync + use<> {
+    pub fn trash(&self) -> impl Fn(IsStored<'_>) -> Result<Vec<TrashedDag>> + Send + Sync + use<> {
         let undo = Arc::downgrade(&self.layer.undo);
         move |is_stored| undo.upgrade().ok_or_else(stopped)?.spared(is_stored)
     }

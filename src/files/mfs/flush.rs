@@ -97,7 +97,7 @@ impl Flushes {
 
 impl MfsReplicator {
     /// Waits until the blocks of the current root are on disk, and on a second machine.
-    pub(crate) async fn acknowledge_flush(&self, notice: &Notice) {
+    pub async fn acknowledge_flush(&self, notice: &Notice) {
         let replicated = self.wait_for_second_machine(notice);
         let (synced, ()) = tokio::join!(self.ipfs.sync_blocks(), replicated);
         if let Err(cause) = synced {

@@ -24,7 +24,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl MfsReplicator {
     /// Handles a client's link to `cid`.
-    pub(crate) async fn on_link(&self, cid: Cid) {
+    pub async fn on_link(&self, cid: Cid) {
         if !self.is_started() {
             return;
         }

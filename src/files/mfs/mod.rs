@@ -70,7 +70,7 @@ const RIVAL_KEY: &str = "mfs-may-precede";
 const MAX_NAMED_GAPS: usize = 3;
 
 /// Keeps the MFS root pinned in the cluster.
-pub(crate) struct MfsReplicator {
+pub struct MfsReplicator {
     peer: PeerId,
     config: Arc<config::Cluster>,
     db: Arc<dyn Kv>,
@@ -217,7 +217,7 @@ impl MfsReplicator {
 
     /// Starts the replication once `ready` has resolved. A follower cannot pin, so its MFS is not
     /// replicated.
-    pub(crate) fn start(self: &Arc<Self>, ready: impl Future<Output = ()> + Send + 'static) {
+    pub fn start(self: &Arc<Self>, ready: impl Future<Output = ()> + Send + 'static) {
         if self.config.follower_mode || self.is_started.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -268,7 +268,7 @@ impl MfsReplicator {
     }
 
     /// Handles a client's write to MFS.
-    pub(crate) async fn on_write(&self, write: MfsWrite) {
+    pub async fn on_write(&self, write: MfsWrite) {
         if !self.is_started() {
             return;
         }
@@ -340,7 +340,7 @@ impl MfsReplicator {
     /// Pins the current root before a garbage collection, and gives it a moment to be replicated. A
     /// daemon protects only those blocks of its MFS that it has itself, and the pin makes the other
     /// peers keep the rest.
-    pub(crate) async fn flush(&self) {
+    pub async fn flush(&self) {
         let until = Instant::now() + REPLICATION_TIMEOUT;
         while self.is_started() {
             match self.sync().await {

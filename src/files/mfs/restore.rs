@@ -15,7 +15,7 @@ use super::{MfsReplicator, RIVAL_KEY, describe_gaps, directories};
 impl MfsReplicator {
     /// Copies the entries of a replicated root into the local MFS, and returns the pin of that
     /// root. `peer` is the CID of the root, or names a peer or a daemon whose newest root is meant.
-    pub(crate) async fn restore(&self, peer: &str) -> Result<Pin> {
+    pub async fn restore(&self, peer: &str) -> Result<Pin> {
         let (own, _) = self.parties().await?;
         let current = self.history()?.unwrap_or_default().pinned();
         let is_wanted = |pin: &Pin, claim: &Claim| {

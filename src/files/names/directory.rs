@@ -31,7 +31,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(super) type CurrentVersions = Option<Arc<BTreeMap<String, NameVersion>>>;
 
 /// Read access to the published names.
-pub(crate) struct NameDirectory {
+pub struct NameDirectory {
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
     /// The CIDs that are known to be versions, with their names. They select the events that
@@ -121,7 +121,7 @@ impl NameDirectory {
 
     /// Turns a restored version that its name would release again at once into a claim of the
     /// users.
-    pub(crate) async fn keep_surplus_version(&self, pin: &mut Pin) -> Result<()> {
+    pub async fn keep_surplus_version(&self, pin: &mut Pin) -> Result<()> {
         if !pin.has_versions() {
             return Ok(());
         }

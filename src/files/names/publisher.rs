@@ -29,12 +29,12 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_REMOVALS: usize = 4;
 
 /// Changes published names.
-pub(crate) struct Publisher {
+pub struct Publisher {
     config: Arc<config::Cluster>,
     pub(super) sync: Arc<PinsetSync>,
     placement: Placement,
     pub(super) network: net::SharedNetwork,
-    pub(crate) directory: Arc<NameDirectory>,
+    pub directory: Arc<NameDirectory>,
     pub(super) writer: Arc<PinWriter>,
     /// The last stamp of this peer. The lock is never held across an await.
     clock: Mutex<u64>,

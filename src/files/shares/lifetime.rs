@@ -30,7 +30,7 @@ use super::holds::{Hold, Holds};
 use crate::names::directory::NameDirectory;
 
 /// The lifetimes of shares.
-pub(crate) struct Shares {
+pub struct Shares {
     tokens: Arc<OnceLock<Tokens>>,
     is_follower: bool,
     reader: Arc<PinReader>,
@@ -64,7 +64,7 @@ impl Shares {
     }
 
     /// Records that a pin has changed. `None` means that anything may have.
-    pub(crate) fn on_change(&self, cid: Option<&Cid>) {
+    pub fn on_change(&self, cid: Option<&Cid>) {
         let tokens = self.tokens.get();
         if tokens.is_some_and(|tokens| cid.is_none_or(|cid| tokens.has_shares_to(cid))) {
             self.changed.notify_one();
@@ -153,7 +153,7 @@ impl Shares {
                 if let Err(cause) = self.apply_rollback(name).await {
                     debug!(target: "cluster", "cannot apply a rollback to links: {cause}");
                 }
-                tokens.link(&share.token.id).unwrap_or(share)
+                tokens.share(&share.token.id).unwrap_or(share)
             }
             _ => share,
         };
@@ -176,7 +176,7 @@ impl Shares {
     }
 
     /// Marks the shares of a list that do not work although their tokens are active.
-    pub(crate) async fn mark_ended(&self, listed: &mut [ListedToken]) -> Result<()> {
+    pub async fn mark_ended(&self, listed: &mut [ListedToken]) -> Result<()> {
         let Some(tokens) = self.tokens.get() else {
             return Ok(());
         };
@@ -184,7 +184,7 @@ impl Shares {
         let now = Time::now();
         let mut names: HashMap<Option<String>, Option<PublishedName>> = HashMap::new();
         for token in listed.iter_mut().filter(|one| one.details.is_active(now)) {
-            let Some(share) = tokens.link(&token.details.id) else {
+            let Some(share) = tokens.share(&token.details.id) else {
                 continue;
             };
             token.ended = share.ending().is_some();

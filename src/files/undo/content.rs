@@ -48,7 +48,7 @@ impl Undo {
 
     /// Tells the peers of a restored pin that the content below `roots` is not new. They would
     /// otherwise report it as never stored, which fails no archive run.
-    pub(crate) async fn report_losses(&self, cid: Cid, roots: Vec<Cid>) {
+    pub async fn report_losses(&self, cid: Cid, roots: Vec<Cid>) {
         let reports = stream::iter(roots)
             .for_each_concurrent(MAX_CONCURRENT_PINS, |root| self.report_loss(root));
         if timeout(REPORT_TIMEOUT, Box::pin(reports)).await.is_err() {

@@ -5,8 +5,7 @@ use cluster_api::{Error, Result};
 use cluster_types::{Cid, PartyKind, PinType};
 use peer::{TrashedDag, trim_to_quotas};
 
-use super::Undo;
-use super::trash::IsStored;
+use super::{IsStored, Undo};
 
 impl Undo {
     /// Lists the stored removals that the quotas of their guests leave. Performs blocking I/O.

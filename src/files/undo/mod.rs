@@ -33,6 +33,7 @@ use state::consensus::{Consensus, operation};
 use state::removed::{Log, Position, can_be_restored, holds_pack};
 use store::{Kv, KvRead, KvWrite, kv};
 
+pub use self::trash::IsStored;
 use self::trim::Class;
 use crate::names::directory::NameDirectory;
 use crate::shares::Shares;
@@ -59,7 +60,7 @@ pub(crate) struct Restorer {
 }
 
 /// Restores removed pins.
-pub(crate) struct Undo {
+pub struct Undo {
     peer: PeerId,
     config: Arc<config::Cluster>,
     limits: config::Undo,
@@ -168,7 +169,7 @@ impl Undo {
     }
 
     /// Returns a guest's pin of a CID if it has been refused. Takes microseconds.
-    pub(crate) fn refused_pin(&self, guest: &Party, cid: &Cid) -> Result<Option<Pin>> {
+    pub fn refused_pin(&self, guest: &Party, cid: &Cid) -> Result<Option<Pin>> {
         let log = Log::Refused(guest.clone());
         let record = kv::read(&*self.db, |view| log.get(view, cid)).map_err(Error::internal)?;
         let recent = record.filter(|record| record.removed_at > self.horizon(&log, None));
@@ -176,7 +177,7 @@ impl Undo {
     }
 
     /// Forgets on this peer that a guest's pin has been refused.
-    pub(crate) async fn forget_refusal(&self, guest: &Party, cid: Cid) -> Result<()> {
+    pub async fn forget_refusal(&self, guest: &Party, cid: Cid) -> Result<()> {
         let log = Log::Refused(guest.clone());
         self.write(move |t| log.forget(t, &cid)).await
     }
@@ -235,11 +236,7 @@ impl Undo {
     }
 
     /// Lists the pins of a log that can be restored, the most recently removed first.
-    pub(crate) fn list(
-        self: &Arc<Self>,
-        log: Log,
-        since: Option<time::Duration>,
-    ) -> Items<RemovedPin> {
+    pub fn list(self: &Arc<Self>, log: Log, since: Option<time::Duration>) -> Items<RemovedPin> {
         let this = Arc::clone(self);
         let horizon = self.horizon(&log, since);
         let recent = self

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Error, Result};
-use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, ClaimSize, Party, PinType, RemovedPin};
+use cluster_types::{Cid, Claim, ClaimSize, PinType, RemovedPin};
 use peer::TrashedDag;
 use peer::quotas::PLACEHOLDER_BYTES;
 use state::removed::Log;

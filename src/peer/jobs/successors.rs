@@ -37,7 +37,7 @@ const IDLE_EVERY: Duration = Duration::from_secs(3600);
 const MAX_CIRCLE: usize = 64;
 
 /// Ends the claims of successors.
-pub(crate) struct Successors {
+pub struct Successors {
     peer: PeerId,
     placement: Placement,
     sync: Arc<PinsetSync>,
@@ -67,7 +67,7 @@ impl Successors {
     }
 
     /// Records that a pin was replaced through this peer.
-    pub(crate) fn on_replaced(&self, cid: Cid) {
+    pub fn on_replaced(&self, cid: Cid) {
         self.own.lock().push(cid);
         self.changed.notify_one();
     }

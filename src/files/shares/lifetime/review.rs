@@ -89,7 +89,7 @@ impl Review {
     }
 
     async fn review(&mut self, tokens: &Tokens) -> Result<()> {
-        if !tokens.has_links() {
+        if !tokens.has_shares() {
             return Ok(());
         }
 
@@ -302,7 +302,7 @@ impl Review {
     /// expires by itself.
     async fn release_unneeded(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         for hold in holds {
-            let Some(share) = tokens.link(&hold.token_id) else {
+            let Some(share) = tokens.share(&hold.token_id) else {
                 continue;
             };
 
