@@ -67,8 +67,13 @@ fn manifest_keys(package: &str, table: &str) -> BTreeSet<String> {
 /// cycles.
 #[test]
 fn crates_keep_to_their_layers() {
-    let forbidden: [(&str, &[&str]); 9] = [
+    let forbidden: [(&str, &[&str]); 14] = [
         ("repl", &["base", "store", "wire", "net", "libp2p"]),
+        ("src/ctl", &["base", "store", "wire", "net", "libp2p"]),
+        ("src/args", &["cluster_client", "tokio"]),
+        ("src/ui", &["base", "store", "wire", "net", "libp2p"]),
+        ("src/requests", &["crdt", "raft", "node", "blockstore"]),
+        ("src/files", &["crdt", "raft", "node", "blockstore"]),
         ("src/peer", &["crdt", "raft", "node", "blockstore"]),
         ("src/placement", &["crdt", "raft", "node", "blockstore"]),
         ("src/members", &["crdt", "raft", "node", "tracker"]),
@@ -113,6 +118,8 @@ fn compat_crates_know_no_swarm_and_no_database() {
         "openraft".to_owned(),
     ];
     forbidden.extend(internal_crates());
+    // The facade serves the web UI, which depends only on the crates under `compat/`.
+    forbidden.retain(|name| name != "ui");
 
     for package in COMPAT_CRATES {
         let dependencies = manifest_keys(package, "[dependencies]");
@@ -184,6 +191,19 @@ fn consensus_and_placement_have_no_errors_as_text() {
     found.retain(|path| text_error.is_match(&fs::read_to_string(path).unwrap()));
 
     assert!(found.is_empty(), "use an error type in {found:#?}");
+}
+
+/// A default body would let a view of the cluster, such as a guest's, inherit an answer.
+#[test]
+fn traits_of_the_api_have_no_default_methods() {
+    let declaration = Regex::new(r"(?ms)^pub trait \w+.*?^\}").unwrap();
+    let body = Regex::new(r"(?m)^    (\}|.*\{\})$").unwrap();
+
+    for name in ["cluster", "files", "names", "operations", "session"] {
+        let source = fs::read_to_string(root().join(format!("compat/api/{name}.rs"))).unwrap();
+        let found = declaration.find(&source).unwrap();
+        assert!(!body.is_match(found.as_str()), "compat/api/{name}.rs");
+    }
 }
 
 /// Any other client would send requests for this machine to the proxy in `http_proxy`.

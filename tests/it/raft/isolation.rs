@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi, Result};
 use cluster_compat::client::{Options, RestClient};
-use cluster_compat::types::{
+use futures::TryStreamExt as _;
+use cluster_compat::types::{PinAtRisk, PinEdit, RemovedPin, 
     Cid, Party, PeerId, Pin, PinMode, PinOptions, parse_cid, parse_multiaddr, parse_peer_id,
 };
 use test_support::kubo::{self, Kubo};
@@ -107,6 +108,24 @@ impl World for Processes {
 
     fn operator(&self, via: usize) -> Arc<dyn ClusterApi> {
         Arc::new(self.clients[via].clone())
+    }
+
+    async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        Ok(self.clients[0].edit(cid, edit).await?)
+    }
+
+    async fn restore(&self, cid: Cid) -> Result<Pin> {
+        Ok(self.clients[0].restore_pin(cid, false).await?.pin)
+    }
+
+    async fn removed_pins(&self) -> Vec<RemovedPin> {
+        let removed = self.clients[0].removed_pins(None);
+        removed.try_collect().await.unwrap()
+    }
+
+    async fn at_risk_without(&self, at: usize) -> Result<Vec<PinAtRisk>> {
+        let at_risk = self.clients[0].safe_to_stop(&self.members.ids[at]);
+        Ok(at_risk.try_collect().await?)
     }
 
     fn is_party_of(&self, actor: Actor, party: &Party) -> bool {

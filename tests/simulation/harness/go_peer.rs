@@ -19,7 +19,7 @@ use cluster_compat::types::{
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use net::SharedNetwork;
 use net::monitor::{Monitor, PING};
-use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes, Server};
+use net::rpc::{Arguments, Call, Failure, Handler, Method, Outcome, Outcomes, Server};
 use parking_lot::Mutex;
 use peer::informer::{Informer, QueueSize};
 use serde_json::json;
@@ -31,29 +31,6 @@ use tokio_util::sync::CancellationToken;
 use wire::msgpack::Reader;
 
 use super::network::IncomingCall;
-
-/// The RPC methods that a Go peer serves to other peers. Go: `rpc_policy.go`.
-pub(super) const METHODS: [&str; 19] = [
-    "ID",
-    "IDStream",
-    "Version",
-    "PeerAdd",
-    "PeerRemove",
-    "Peers",
-    "RecoverAllLocal",
-    "RecoverLocal",
-    "RepoGCLocal",
-    "Status",
-    "StatusAll",
-    "Recover",
-    "BlockStream",
-    "RepoStat",
-    "SwarmPeers",
-    "LogPin",
-    "LogUnpin",
-    "AddPeer",
-    "RmPeer",
-];
 
 pub(super) struct GoPeerArgs {
     pub(super) config: Config,
@@ -360,7 +337,7 @@ impl Handler for GoPeer {
         true
     }
 
-    fn is_closed(&self, _: Call) -> bool {
+    fn is_closed(&self, _: &Method) -> bool {
         false
     }
 

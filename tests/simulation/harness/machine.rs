@@ -172,7 +172,7 @@ impl Process {
         if config.writes.waits_for_second_machine() {
             cluster.wait_for_second_machine();
         }
-        cluster.follow_names(&config.names);
+        cluster.file_layer().follow_names(&config.names);
         if config.ipfsproxy.is_kubo_mode() {
             cluster.replicate_mfs();
         }

@@ -179,7 +179,7 @@ impl Sim {
     /// Makes a machine run a model of a Go peer, from its next start. It has no [`Sim::peer`].
     pub(crate) fn make_go(&mut self, at: usize) {
         self.machines[at].is_go = true;
-        self.switch.hide_rust_methods(self.ids[at]);
+        self.switch.hide_rust_protocols(self.ids[at]);
     }
 
     /// Makes the pings of some machines look like those of 0.3.0. An empty list upgrades all.

@@ -24,9 +24,8 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
-use wire::call::ServiceId;
 
-use super::{Disk, address_of, go_peer};
+use super::{Disk, address_of};
 
 /// How long it takes to find out that a peer cannot be reached.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -252,7 +251,7 @@ impl Switch {
             .expect("both peers must be running");
     }
 
-    pub(super) fn hide_rust_methods(&self, peer: PeerId) {
+    pub(super) fn hide_rust_protocols(&self, peer: PeerId) {
         self.wiring.lock().go_peers.insert(peer);
     }
 
@@ -310,7 +309,7 @@ impl Port {
         sleep(DIAL_TIMEOUT).await;
         Err(Error::Dial {
             peer,
-            reason: "no route to host".into(),
+            reason: net::DialReason::Other("no route to host".into()),
         })
     }
 
@@ -506,11 +505,9 @@ impl ClusterNetwork for Port {
             return Err(Error::Unsupported { peer, protocols });
         };
 
-        let is_go = self.switch.wiring.lock().go_peers.contains(&peer);
-        let end = |bytes, is_header_for_go| {
+        let end = |bytes| {
             Box::new(Stream {
                 bytes,
-                is_header_for_go,
                 link: link.clone(),
                 cut: Box::pin(link.clone().cancelled_owned()),
             })
@@ -518,10 +515,10 @@ impl ClusterNetwork for Port {
         self.switch.wiring.lock().n_calls += usize::from(protocol == rpc::PROTOCOL);
         let (own, theirs) = tokio::io::duplex(STREAM_BYTES);
         acceptor
-            .send((self.peer, end(theirs, false)))
+            .send((self.peer, end(theirs)))
             .await
             .map_err(|_| Error::Stopped)?;
-        Ok(end(own, is_go))
+        Ok(end(own))
     }
 
     fn accept_streams(
@@ -535,24 +532,9 @@ impl ClusterNetwork for Port {
     }
 }
 
-/// Spells the method of a request in lower case unless Go peers have it. The server then responds
-/// that it cannot find the method, as a Go peer does.
-fn hide_rust_method(request: &[u8]) -> Vec<u8> {
-    let mut header = ServiceId::decode(request).unwrap();
-    if !go_peer::METHODS.contains(&header.method.as_str()) {
-        header.method.make_ascii_lowercase();
-    }
-
-    let mut bytes = header.encode();
-    bytes.extend(&request[bytes.len()..]);
-    bytes
-}
-
 /// One end of a stream, which fails when its connection is cut.
 struct Stream {
     bytes: DuplexStream,
-    /// Whether the next write begins a request to a Go peer.
-    is_header_for_go: bool,
     link: CancellationToken,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
 }
@@ -586,11 +568,6 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if std::mem::take(&mut self.is_header_for_go) {
-            let request = hide_rust_method(buf);
-            return self.poll(cx, |bytes, cx| bytes.poll_write(cx, &request));
-        }
-
         self.poll(cx, |bytes, cx| bytes.poll_write(cx, buf))
     }
 

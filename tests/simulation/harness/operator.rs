@@ -1,9 +1,11 @@
 //! The commands and questions of an operator, which go through `ClusterApi`.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{ClusterApi as _, MfsWrite, Result};
+use cluster_compat::api::acknowledgement::Notice;
+use cluster_compat::api::{Operations as _, ClusterApi, MfsWrite, Result};
 use cluster_compat::types::{
     AuditRow, Drain, HealthState, HealthSummary, Pin, PinAtRisk, PinOptions, ProblemKind,
 };
@@ -50,6 +52,11 @@ impl Sim {
         self.peer(via)
             .pin(Pin::with_options(content.cid, options))
             .await
+    }
+
+    /// Returns the API of a peer for one request, whose writes report to `notice`.
+    pub(crate) fn reporting_to(&self, via: usize, notice: &Notice) -> Arc<dyn ClusterApi> {
+        Arc::new(self.peer(via).clone()).reporting_to(notice.clone())
     }
 
     /// Gives the numbered DAGs to a machine's daemon and pins them through its peer. Waits until
@@ -116,7 +123,7 @@ impl Sim {
     }
 
     pub(crate) async fn health(&self, via: usize) -> HealthSummary {
-        self.peer(via).health_summary().await.unwrap()
+        self.peer(via).diagnose().await.unwrap().health
     }
 
     /// Returns the kinds of the problems in a peer's health summary.

@@ -8,11 +8,12 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{ClusterApi, NameApi, PinRequest, Publication, Requester, Result};
+use cluster_compat::api::{Operations as _, Files as _, ClusterApi, NameApi, PinRequest, Publication, Requester, Result};
 use cluster_compat::go::time;
 use cluster_compat::testing::chance::histories;
 use cluster_compat::testing::samples::peer;
-use cluster_compat::types::{Cid, Party, PartyKind, PeerId, Pin, PinMode, PinOptions};
+use futures::TryStreamExt as _;
+use cluster_compat::types::{PinAtRisk, PinEdit, RemovedPin, Cid, Party, PartyKind, PeerId, Pin, PinMode, PinOptions};
 
 use self::property::{Actor, FRAIL_PEER, History, Kind, N_PEERS, Role, World};
 use crate::harness::{Content, Sim, mins, secs, simulate};
@@ -101,6 +102,24 @@ impl World for Simulated {
         Arc::new(self.sim.peer(via).clone())
     }
 
+    async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        self.sim.peer(0).edit(cid, edit.clone()).await
+    }
+
+    async fn restore(&self, cid: Cid) -> Result<Pin> {
+        Ok(self.sim.peer(0).view().restore_pin(cid, false).await?.pin)
+    }
+
+    async fn removed_pins(&self) -> Vec<RemovedPin> {
+        let removed = self.sim.peer(0).view().removed_pins(None, false);
+        removed.try_collect().await.unwrap()
+    }
+
+    async fn at_risk_without(&self, at: usize) -> Result<Vec<PinAtRisk>> {
+        let at_risk = self.sim.peer(0).safe_to_stop(self.peer_id(at).to_string());
+        at_risk.try_collect().await
+    }
+
     fn is_party_of(&self, actor: Actor, party: &Party) -> bool {
         let first_part = party.id().split('/').next().unwrap_or_default();
         match actor.kind {
@@ -132,10 +151,8 @@ impl World for Simulated {
             }
             Kind::Name => {
                 let version = Publication::Cid(Box::new(pin));
-                let published = self
-                    .sim
-                    .peer(via)
-                    .publish(published_name(actor), None, version);
+                let names = self.sim.peer(via).view();
+ let published = names.publish(published_name(actor), None, version);
                 published.await.map(drop)
             }
             Kind::Guest => api.pin(pin).await.map(drop),
@@ -155,8 +172,8 @@ impl World for Simulated {
                 Ok(())
             }
             Kind::Name => {
-                let removed = NameApi::remove(self.sim.peer(via), published_name(actor), None);
-                removed.await.map(drop)
+                let names = self.sim.peer(via).view();
+                names.remove(published_name(actor), None).await.map(drop)
             }
             _ => {
                 self.api(via, actor)

@@ -14,9 +14,8 @@ use cluster_compat::api::{ClusterApi, Result};
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::{
-    Cid, Claim, Party, PeerId, Pin, PinEdit, PinMode, PinOptions, parse_multiaddr,
+    Cid, Claim, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMode, PinOptions, RemovedPin, parse_multiaddr,
 };
-use futures::TryStreamExt as _;
 use tokio::time::{Instant, sleep};
 
 pub(crate) const N_PEERS: usize = 3;
@@ -69,6 +68,16 @@ pub(crate) trait World {
 
     /// Returns the API of an operator.
     fn operator(&self, via: usize) -> Arc<dyn ClusterApi>;
+
+    /// Edits a pin as an operator of the first peer. The requests below come from there too.
+    async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin>;
+
+    async fn restore(&self, cid: Cid) -> Result<Pin>;
+
+    async fn removed_pins(&self) -> Vec<RemovedPin>;
+
+    /// Lists the pins that would lack replicas if a peer stopped.
+    async fn at_risk_without(&self, at: usize) -> Result<Vec<PinAtRisk>>;
 
     /// Returns whether `party` stands for an actor in the pinset.
     fn is_party_of(&self, actor: Actor, party: &Party) -> bool;
@@ -273,7 +282,6 @@ impl<'a, W: World> History<'a, W> {
             return;
         }
 
-        let operator = self.world.operator(0);
         if self.is_claimed {
             let edit = PinEdit {
                 name: Some(format!("edit{}", self.log.len())),
@@ -281,16 +289,16 @@ impl<'a, W: World> History<'a, W> {
             };
             self.log.push("edits".to_owned());
             for actor in [self.control, self.shared] {
-                self.succeeds(operator.edit(actor.cid, edit.clone()).await.map(drop));
+                self.succeeds(self.world.edit(actor.cid, &edit).await.map(drop));
             }
             return;
         }
 
         // A restore also brings back the secrets and versions that were removed, by design.
         let may_restore = !matches!(self.other.kind, Kind::Secret | Kind::Name);
-        if may_restore && operator.restore_pin(self.control.cid).await.is_ok() {
+        if may_restore && self.world.restore(self.control.cid).await.is_ok() {
             self.log.push("restores".to_owned());
-            self.succeeds(operator.restore_pin(self.shared.cid).await.map(drop));
+            self.succeeds(self.world.restore(self.shared.cid).await.map(drop));
             self.is_claimed = true;
         }
     }
@@ -368,13 +376,12 @@ impl<'a, W: World> History<'a, W> {
         let mut is_safe_to_stop = Vec::new();
         for at in 0..self.n_online() {
             daemons.push(self.world.daemon_pin(at, actor.cid).await);
-            let at_risk = operator.safe_to_stop(self.world.peer_id(at).to_string());
-            let at_risk: Result<Vec<_>> = at_risk.try_collect().await;
+            let at_risk = self.world.at_risk_without(at).await;
             let is_safe = at_risk.is_ok_and(|pins| pins.iter().all(|pin| pin.cid != actor.cid));
             is_safe_to_stop.push(is_safe);
         }
 
-        let removed: Vec<_> = operator.removed_pins(None).try_collect().await.unwrap();
+        let removed = self.world.removed_pins().await;
         let removed = removed.iter().find(|record| record.pin.cid == actor.cid);
         let has_record =
             |actor| removed.is_some_and(|record| claim_of(actor, &record.pin).is_some());

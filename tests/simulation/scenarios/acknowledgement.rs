@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use cluster_compat::api::acknowledgement::Notice;
-use cluster_compat::api::{
-    ClusterApi as _, FetchLimits, NameApi as _, PinRequest, Publication, Requester,
+use cluster_compat::api::{ Files as _, 
+    ClusterApi, FetchLimits, Result, PinRequest, Publication, Requester,
 };
 use cluster_compat::config::Writes;
 use cluster_compat::testing::chance::Chance;
@@ -88,24 +88,32 @@ fn content_on(sim: &Sim, at: usize, n: usize, copy_time: Duration) -> Content {
     content
 }
 
-/// Runs a request, and returns whether the client is told that only one machine has its write.
-async fn watch<T>(request: impl Future<Output = T>) -> (T, bool) {
+/// Sends a request to a peer, and returns whether the client is told that only one machine has its
+/// write.
+async fn watch<T>(sim: &Sim, via: usize, request: impl AsyncFnOnce(&dyn ClusterApi) -> T) -> (T, bool) {
     let notice = Notice::default();
-    let result = notice.scope(request).await;
+    let result = request(&*sim.reporting_to(via, &notice)).await;
     (result, notice.is_set())
 }
 
+/// Pins a block that a client has stored, as the proxy does.
+async fn pin_stored(api: &dyn ClusterApi, pin: Pin) -> Result<Pin> {
+    let mut request = PinRequest::new(pin, Requester::User);
+    request.is_stored = true;
+    api.merge_pin(request).await
+}
+
 /// Pins content as the proxy does in `kubo` mode.
-async fn fetch_and_pin(sim: &Sim, via: usize, pin: Pin) {
+async fn fetch_and_pin(api: &dyn ClusterApi, pin: Pin) {
     let request = PinRequest::new(pin, Requester::User);
-    let progress = sim.peer(via).fetch_and_pin(request, FetchLimits::default());
+    let progress = api.fetch_and_pin(request, FetchLimits::default());
     progress.try_collect::<Vec<_>>().await.unwrap();
 }
 
-async fn publish(sim: &Sim, via: usize, content: &Content) {
-    let pin = Box::new(Pin::new(content.cid));
-    let published = sim.peer(via).publish(NAME, None, Publication::Cid(pin));
-    published.await.unwrap();
+async fn publish(api: &dyn ClusterApi, content: &Content) {
+    let version = Publication::Cid(Box::new(Pin::new(content.cid)));
+    let names = api.files().unwrap().names().unwrap();
+    names.publish(NAME, None, version).await.unwrap();
 }
 
 impl Kind {
@@ -120,28 +128,30 @@ impl Kind {
             Self::Edit | Self::FileName | Self::Unpin | Self::Release | Self::Undo => {
                 sim.pin(via, content, replicas(2, 2)).await.unwrap();
             }
-            Self::Rollback | Self::RemoveName => publish(sim, via, content).await,
+            Self::Rollback | Self::RemoveName => publish(sim.peer(via), content).await,
             _ => return,
         }
         sleep(mins(1)).await;
 
         match self {
             Self::Undo => drop(sim.peer(via).unpin(content.cid).await.unwrap()),
-            Self::Rollback => publish(sim, via, &content_on(sim, via, 1, secs(1))).await,
+            Self::Rollback => publish(sim.peer(via), &content_on(sim, via, 1, secs(1))).await,
             _ => return,
         }
         sleep(mins(1)).await;
     }
 
-    async fn write(self, sim: &Sim, via: usize, content: &Content) {
-        let peer = sim.peer(via);
+    async fn write(self, sim: &Sim, via: usize, peer: &dyn ClusterApi, content: &Content) {
+        let operations = peer.operations().unwrap();
+        let files = peer.files().unwrap();
+        let names = files.names().unwrap();
         let cid = content.cid;
         let pin = Pin::with_options(cid, replicas(2, 2));
 
         match self {
             Self::Pin => drop(peer.pin(pin).await.unwrap()),
-            Self::StoredBlocks => drop(peer.pin_stored_block(pin).await.unwrap()),
-            Self::FetchedPin => fetch_and_pin(sim, via, pin).await,
+            Self::StoredBlocks => drop(pin_stored(peer, pin).await.unwrap()),
+            Self::FetchedPin => fetch_and_pin(peer, pin).await,
             Self::MfsFlush => {
                 sim.write_mfs(via, content).await;
                 peer.on_mfs_flush().await;
@@ -151,19 +161,16 @@ impl Kind {
                     name: Some(NAME.to_owned()),
                     ..PinEdit::default()
                 };
-                peer.edit(cid, edit).await.unwrap();
+                operations.edit(cid, edit).await.unwrap();
             }
-            Self::FileName => {
-                let files = peer.file_info().unwrap();
-                files.set_file_names(cid, &[NAME]).await.unwrap();
-            }
+            Self::FileName => drop(operations.set_file_names(cid, &[NAME]).await.unwrap()),
             Self::Unpin => drop(peer.unpin(cid).await.unwrap()),
             Self::Release => peer.release_pin(cid, Requester::User).await.unwrap(),
-            Self::Undo => drop(peer.restore_pin(cid).await.unwrap()),
-            Self::ArchivedPin => drop(peer.restore_archived(pin, None).await.unwrap()),
-            Self::Publish => publish(sim, via, content).await,
-            Self::Rollback => drop(peer.rollback(NAME, None).await.unwrap()),
-            Self::RemoveName => drop(peer.remove(NAME, None).await.unwrap()),
+            Self::Undo => drop(files.restore_pin(cid, false).await.unwrap()),
+            Self::ArchivedPin => drop(operations.restore_archived(pin, None).await.unwrap()),
+            Self::Publish => publish(peer, content).await,
+            Self::Rollback => drop(names.rollback(NAME, None).await.unwrap()),
+            Self::RemoveName => drop(names.remove(NAME, None).await.unwrap()),
         }
     }
 
@@ -175,12 +182,12 @@ impl Kind {
         match self {
             Self::Edit => pin.is_some_and(|pin| pin.options.name == NAME),
             Self::FileName => {
-                let file = peer.file_info().unwrap().file(content.cid).await;
+                let file = peer.view().file(content.cid).await;
                 file.is_ok_and(|found| found.file.name == NAME)
             }
             Self::Unpin | Self::Release | Self::RemoveName => pin.is_none(),
             Self::Rollback => {
-                let current = peer.published_names().current(NAME).await.unwrap();
+                let current = peer.file_layer().published_names().current(NAME).await.unwrap();
                 current.is_some_and(|version| version.cid == content.cid)
             }
             _ => pin.is_some(),
@@ -200,7 +207,8 @@ fn survives(kind: Kind, seed: u64, waits: bool) -> bool {
 
         let content = content_on(&sim, via, 0, secs(5));
         kind.prepare(&sim, via, &content).await;
-        let ((), has_notice) = watch(Box::pin(kind.write(&sim, via, &content))).await;
+        let write = async |api: &dyn ClusterApi| kind.write(&sim, via, api, &content).await;
+        let ((), has_notice) = Box::pin(watch(&sim, via, write)).await;
         assert!(!has_notice, "{kind:?} with seed {seed} was not confirmed");
 
         sim.partition(&[victim]);
@@ -242,7 +250,7 @@ fn writes_are_lost_without_the_wait() {
 async fn store(sim: &Sim, content: &Content, options: PinOptions) -> (Duration, bool) {
     let began = Instant::now();
     let pin = Pin::with_options(content.cid, options);
-    let (result, has_notice) = watch(sim.peer(0).pin_stored_block(pin)).await;
+    let (result, has_notice) = watch(sim, 0, async |api| pin_stored(api, pin).await).await;
 
     result.unwrap();
     (began.elapsed(), has_notice)
@@ -494,7 +502,8 @@ fn repeated_pin_waits_for_the_second_copy_again() {
         let content = content_on(&sim, 0, 0, Duration::ZERO);
 
         for attempt in 0..2 {
-            let ((), has_notice) = watch(fetch_and_pin(&sim, 0, Pin::new(content.cid))).await;
+            let pin = Pin::new(content.cid);
+            let ((), has_notice) = watch(&sim, 0, async |api| fetch_and_pin(api, pin).await).await;
             assert!(has_notice, "attempt {attempt}");
         }
     });
@@ -508,8 +517,8 @@ fn write_fails_at_the_timeout_of_its_request_and_still_takes_effect() {
         let deadline = Instant::now() + secs(5);
 
         let notice = Notice::before(Some(deadline));
-        let pinned = sim.peer(0).pin_stored_block(Pin::new(content.cid));
-        let failure = notice.scope(pinned).await.unwrap_err();
+        let api = sim.reporting_to(0, &notice);
+        let failure = pin_stored(&*api, Pin::new(content.cid)).await.unwrap_err();
         assert_eq!(failure.message, "context deadline exceeded");
         assert!(Instant::now() < deadline + secs(1));
 
@@ -528,7 +537,8 @@ fn pin_with_one_copy_and_asynchronous_pin_wait_only_for_the_record() {
 
         let began = Instant::now();
         let nowhere = Content::new(1);
-        let (result, has_notice) = watch(sim.pin(0, &nowhere, replicas(2, 2))).await;
+        let pin = Pin::with_options(nowhere.cid, replicas(2, 2));
+        let (result, has_notice) = watch(&sim, 0, async |api| api.pin(pin).await).await;
         assert!(result.is_ok() && !has_notice && began.elapsed() < secs(1));
         assert_eq!(sim.allocations(1, &nowhere), [0, 1]);
     });
@@ -545,7 +555,7 @@ fn go_peer_counts_as_the_second_machine_once_its_status_shows_the_pin() {
         assert!(!store(&sim, &content, replicas(2, 2)).await.1);
         assert_eq!(sim.ipfs.holders(&content), [0, 1]);
 
-        let (result, has_notice) = watch(sim.peer(0).unpin(content.cid)).await;
+        let (result, has_notice) = watch(&sim, 0, async |api| api.unpin(content.cid).await).await;
         assert!(result.is_ok() && !has_notice);
         assert!(sim.allocations(1, &content).is_empty());
     });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_compat::api::{ClusterApi, FetchLimits, PinRequest, Requester};
+use cluster_compat::api::{Operations as _, ClusterApi, FetchLimits, PinRequest, Requester};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::testing::samples::peer;
@@ -107,7 +107,6 @@ impl History {
                 .pin_path(&format!("/ipfs/{}", content.cid), options)
                 .await
                 .map(drop),
-            4 => api.pin_stored_block(pin).await.map(drop),
             _ => api.pin(pin).await.map(drop),
         };
         assert_eq!(written, Ok(()), "{party} pins {n}");
@@ -171,7 +170,7 @@ impl History {
             && self.is_permanent_in(&before, n)
             && self.chance.one_in(2)
         {
-            api.restore_pin(cid).await.unwrap();
+            api.files().unwrap().restore_pin(cid, false).await.unwrap();
             self.claims = before;
         }
         // A successor that is removed before it is checked would leave the claims.

@@ -1,6 +1,6 @@
 //! The health summary counts a replica only while its peer confirms it.
 
-use cluster_compat::api::ClusterApi as _;
+use cluster_compat::api::{Operations as _, ClusterApi as _};
 use cluster_compat::types::{HealthState, ProblemKind};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
@@ -209,19 +209,15 @@ fn returning_peer_learns_of_an_archive_run_only_with_its_pins() {
         sim.kill_peer(1).await;
         let contents = sim.store(0, 0..300, on(&[0])).await;
         sim.peer(0)
-            .archive()
-            .unwrap()
             .record_run("run", true)
             .await
             .unwrap();
         sim.start_all(&[1]).await;
         let knows_run = async || {
             // Whichever peer begins the exchange, the run must not overtake its pins.
-            sim.peer(0).archive().unwrap().state().await.unwrap();
+            sim.peer(0).archive_state().await.unwrap();
             sim.peer(1)
-                .archive()
-                .unwrap()
-                .state()
+                .archive_state()
                 .await
                 .unwrap()
                 .runs
@@ -319,8 +315,7 @@ fn new_peer_tells_an_archive_the_same_age_from_the_start() {
         sim.start(1);
 
         let created_at = async || {
-            let archives = sim.peer(1).archive().unwrap();
-            archives.state().await.unwrap().state_created_at
+            sim.peer(1).archive_state().await.unwrap().state_created_at
         };
         let has_pinset = async || {
             let rows = sim.peer(1).audit(true);

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{ClusterApi as _, FileInfoApi};
+use cluster_compat::api::{Operations as _, ClusterApi as _, Files};
 use cluster_compat::types::{Cid, FileInfo, FileKind, PinQuery};
 use tokio::time::sleep;
 
 use crate::harness::{Sim, mins, on, secs, simulate};
 
-fn files(sim: &Sim, at: usize) -> Arc<dyn FileInfoApi> {
-    sim.peer(at).file_info().unwrap()
+fn files(sim: &Sim, at: usize) -> Arc<dyn Files> {
+    sim.peer(at).files().unwrap()
 }
 
 /// Returns what a peer knows without asking anybody.
@@ -44,7 +44,7 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
     simulate(0, async {
         let mut sim = Sim::started(3).await;
         let cid = sim.store(1, 0..1, on(&[1])).await[0].cid;
-        files(&sim, 1)
+        sim.peer(1)
             .set_file_names(cid, &["old.txt"])
             .await
             .unwrap();
@@ -53,7 +53,7 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
         })
         .await;
         sim.kill_peer(2).await;
-        files(&sim, 0)
+        sim.peer(0)
             .set_file_names(cid, &["Tax.pdf"])
             .await
             .unwrap();
@@ -76,7 +76,7 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
         }
 
         sim.partition(&[2]);
-        files(&sim, 2)
+        sim.peer(2)
             .set_file_names(cid, &["new.pdf"])
             .await
             .unwrap();
@@ -96,21 +96,21 @@ fn a_restored_pin_keeps_its_file_name_and_a_forgotten_one_loses_it() {
         let sim = Sim::started(2).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
         let cid = content.cid;
-        files(&sim, 0)
+        sim.peer(0)
             .set_file_names(cid, &["a.txt"])
             .await
             .unwrap();
         sim.peer(0).unpin(cid).await.unwrap();
         sleep(mins(90)).await;
         assert_eq!(
-            files(&sim, 1)
+            sim.peer(1)
                 .set_file_names(cid, &["b.txt"])
                 .await
                 .unwrap_err()
                 .status(),
             404
         );
-        sim.peer(1).restore_pin(cid).await.unwrap();
+        sim.peer(1).view().restore_pin(cid, false).await.unwrap();
         assert_eq!(known(&sim, 1, cid).await.name, "a.txt");
 
         sim.peer(1).unpin(cid).await.unwrap();
@@ -130,7 +130,7 @@ fn usable_capacity_is_limited_by_the_smaller_peers() {
         for (at, n_bytes) in [10 << 30, 20 << 30, 100 << 30].into_iter().enumerate() {
             sim.ipfs.set_storage_max(at, n_bytes);
         }
-        let capacity = async |replicas| files(&sim, 0).capacity(replicas).await.unwrap();
+        let capacity = async |replicas| sim.peer(0).capacity(replicas).await.unwrap();
         sim.until("all limits are known", mins(5), async || {
             capacity(None).await.raw_total_bytes == 130 << 30
         })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::api::{ClusterApi, NameApi, Publication};
+use cluster_compat::api::{ ClusterApi, NameApi, Publication};
 use cluster_compat::go::time::Duration;
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::{FollowState, NameVersion, Pin, PublishedName, VersionState};
@@ -35,9 +35,8 @@ async fn following(go_peers: &[usize]) -> Sim {
 
     let first = offer(&sim, 0, USUAL);
     let pin = Pin::with_options(first.cid, replicas(2, 2));
-    let published = sim
-        .peer(0)
-        .publish("docs", Some(2), Publication::Cid(Box::new(pin)));
+    let names = sim.peer(0).view();
+ let published = names.publish("docs", Some(2), Publication::Cid(Box::new(pin)));
     published.await.unwrap();
     until_current(&sim, &first).await;
     sim
@@ -67,7 +66,7 @@ fn withdraw(sim: &Sim, content: &Content) {
 }
 
 async fn docs(sim: &Sim, via: usize) -> PublishedName {
-    sim.peer(via).get("docs").await.unwrap()
+    sim.peer(via).view().get("docs").await.unwrap()
 }
 
 async fn until_current(sim: &Sim, content: &Content) {
@@ -104,7 +103,7 @@ fn two_followers_publish_each_version_once_and_one_is_enough() {
         let name = docs(&sim, 0).await;
         assert_eq!(name.versions.len(), 2);
         assert_eq!(name.current.unwrap().replication_factor_min, 2);
-        assert!(sim.peer(0).remove("docs", None).await.is_err());
+        assert!(sim.peer(0).view().remove("docs", None).await.is_err());
 
         sim.crash(0).await;
         let third = offer(&sim, 2, USUAL);
@@ -119,7 +118,7 @@ fn rollback_lasts_until_the_source_changes() {
         let sim = following(&[]).await;
         until_current(&sim, &offer(&sim, 1, USUAL)).await;
 
-        sim.peer(2).rollback("docs", None).await.unwrap();
+        sim.peer(2).view().rollback("docs", None).await.unwrap();
         let detail = until_state(&sim, FollowState::Differs).await;
         assert!(detail.contains("names rollback docs 2"), "{detail}");
         sleep(mins(10)).await;
@@ -159,7 +158,7 @@ fn returning_follower_does_not_undo_a_rollback() {
         sleep(mins(2)).await;
         sim.crash(0).await;
         until_current(&sim, &offer(&sim, 1, USUAL)).await;
-        sim.peer(1).rollback("docs", None).await.unwrap();
+        sim.peer(1).view().rollback("docs", None).await.unwrap();
         until_current(&sim, &Content::new(0)).await;
 
         sim.start_all(&[0]).await;
@@ -320,7 +319,7 @@ impl History {
         for version in docs(sim, 0).await.versions {
             let is_lost = sim.ipfs.copies(&Content::of(version.cid)).is_empty();
             if version.state == VersionState::Pending && is_lost {
-                sim.peer(0).remove("docs", Some(&version.id)).await.unwrap();
+                sim.peer(0).view().remove("docs", Some(&version.id)).await.unwrap();
             }
         }
         until_current(sim, &last).await;

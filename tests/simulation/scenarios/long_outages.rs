@@ -1,9 +1,9 @@
 //! A long silence ends the waits for a member, but makes no report better than it was.
 
-use cluster_compat::api::ClusterApi as _;
+use cluster_compat::api::{Operations as _, };
 use cluster_compat::api::acknowledgement::Notice;
 use cluster_compat::config::Writes;
-use cluster_compat::types::{HealthState, PinOptions, ProblemKind};
+use cluster_compat::types::{Pin, HealthState, PinOptions, ProblemKind};
 use futures::TryStreamExt as _;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -45,8 +45,8 @@ async fn check_reports_of_outage(sim: &Sim, at: usize) {
     let content = Content::new(9);
     sim.ipfs.put(at, &content);
     let notice = Notice::default();
-    let pinned = notice.scope(sim.pin(at, &content, on(&[at])));
-    pinned.await.unwrap();
+    let pin = Pin::with_options(content.cid, on(&[at]));
+    sim.reporting_to(at, &notice).pin(pin).await.unwrap();
     assert!(notice.is_set());
     assert!(began.elapsed() < secs(1));
 }

@@ -1,7 +1,7 @@
 //! A published name switches only to replicated content, converges, and keeps its versions against
 //! other requests.
 
-use cluster_compat::api::{ClusterApi, NameApi, Publication, Requester, Result};
+use cluster_compat::api::{Operations as _, Files as _, ClusterApi, NameApi, Publication, Requester, Result};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Cid, NameVersion, Party, Pin, PinEdit, PinOptions, VersionState};
 use tokio::time::sleep;
@@ -16,10 +16,10 @@ async fn publish(
     n: usize,
     options: PinOptions,
 ) -> Result<NameVersion> {
-    let keep = sim.peer(via).get(name).await.is_err().then_some(2);
+    let keep = sim.peer(via).view().get(name).await.is_err().then_some(2);
     sim.ipfs.put(via, &Content::new(n));
     let pin = Pin::with_options(cid(n), options);
-    sim.peer(via)
+    sim.peer(via).view()
         .publish(name, keep, Publication::Cid(Box::new(pin)))
         .await
 }
@@ -29,7 +29,7 @@ fn cid(n: usize) -> Cid {
 }
 
 async fn current(sim: &Sim, via: usize, name: &str) -> Option<Cid> {
-    sim.peer(via)
+    sim.peer(via).file_layer()
         .published_names()
         .current(name)
         .await
@@ -58,7 +58,7 @@ async fn switch(sim: &Sim, name: &str, n: usize) {
 }
 
 async fn states(sim: &Sim, name: &str) -> Vec<(u64, VersionState)> {
-    sim.peer(0)
+    sim.peer(0).view()
         .get(name)
         .await
         .unwrap()
@@ -78,7 +78,7 @@ fn name_switches_once_the_version_has_its_replicas_even_if_the_contacted_peer_is
         let mut sim = Sim::started_without_repair(3).await;
         switch(&sim, "docs", 0).await;
         switch(&sim, "docs", 1).await;
-        let mut announced = sim.peer(1).published_names().subscribe();
+        let mut announced = sim.peer(1).file_layer().published_names().subscribe();
         sim.ipfs.set_refusal(2, Some("the disk is full"));
         publish(&sim, 0, "docs", 2, on(&[1, 2])).await.unwrap();
         sleep(secs(40)).await;
@@ -119,13 +119,13 @@ fn slow_version_overrides_neither_a_later_version_nor_a_later_rollback() {
             let sim = Sim::started_without_repair(3).await;
             sim.ipfs.put(0, &Content::new(0));
             let first = Publication::Cid(Box::new(Pin::with_options(cid(0), on(&[0, 1]))));
-            sim.peer(0).publish("docs", Some(5), first).await.unwrap();
+            sim.peer(0).view().publish("docs", Some(5), first).await.unwrap();
             until_current(&sim, &[0], "docs", 0, secs(5)).await;
             switch(&sim, "docs", 1).await;
             sim.ipfs.set_refusal(2, Some("the disk is full"));
             publish(&sim, 1, "docs", 2, on(&[1, 2])).await.unwrap();
             let expected = if rolls_back {
-                sim.peer(0).rollback("docs", None).await
+                sim.peer(0).view().rollback("docs", None).await
             } else {
                 publish(&sim, 0, "docs", 3, on(&[0, 1])).await
             };
@@ -151,7 +151,7 @@ fn rollback_waits_for_the_replicas_of_its_target() {
         until_current(&sim, &[0], "docs", 0, secs(5)).await;
         switch(&sim, "docs", 1).await;
         sim.crash(2).await;
-        sim.peer(0).rollback("docs", Some("1")).await.unwrap();
+        sim.peer(0).view().rollback("docs", Some("1")).await.unwrap();
         sleep(mins(2)).await;
         assert_eq!(
             states(&sim, "docs").await,
@@ -164,7 +164,7 @@ fn rollback_waits_for_the_replicas_of_its_target() {
             1
         );
         assert_eq!(
-            sim.peer(0)
+            sim.peer(0).view()
                 .rollback("docs", None)
                 .await
                 .unwrap_err()
@@ -196,9 +196,9 @@ fn publications_on_both_sides_of_a_partition_converge() {
             }
             sim.partition(&[]);
             sleep(mins(5)).await;
-            let names = sim.peer(0).list().await.unwrap();
+            let names = sim.peer(0).view().list().await.unwrap();
             for via in 1..4 {
-                assert_eq!(sim.peer(via).list().await.unwrap(), names);
+                assert_eq!(sim.peer(via).view().list().await.unwrap(), names);
             }
             let found: Vec<_> = names
                 .iter()
@@ -251,14 +251,14 @@ fn content_stays_until_its_last_version_and_the_users_release_it() {
         assert_eq!(peer.allocation(cid(0)).await.unwrap().claims().len(), 3);
 
         assert_eq!(
-            peer.remove("live", Some("2")).await.unwrap_err().status(),
+            peer.view().remove("live", Some("2")).await.unwrap_err().status(),
             400
         );
-        assert_eq!(peer.remove("live", None).await.unwrap().len(), 2);
-        assert_eq!(peer.get("live").await.unwrap_err().status(), 404);
+        assert_eq!(peer.view().remove("live", None).await.unwrap().len(), 2);
+        assert_eq!(peer.view().get("live").await.unwrap_err().status(), 404);
         assert_eq!(current(&sim, 0, "staging").await, Some(cid(0)));
         peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
-        peer.remove("staging", None).await.unwrap();
+        peer.view().remove("staging", None).await.unwrap();
         assert!(!peer.allocation(cid(0)).await.unwrap().options.has_marks());
     });
 }
@@ -272,6 +272,8 @@ fn client_cannot_publish_through_metadata_or_with_restricted_credentials() {
         let restricted = sim
             .peer(0)
             .acting_for(Party::secret("ci"))
+            .unwrap()
+            .files()
             .unwrap()
             .names()
             .unwrap();
@@ -296,9 +298,9 @@ fn client_cannot_publish_through_metadata_or_with_restricted_credentials() {
             restricted.remove("docs", None).await.unwrap_err().status(),
             403
         );
-        sim.peer(0).remove("docs", None).await.unwrap();
+        sim.peer(0).view().remove("docs", None).await.unwrap();
         sim.peer(0).pin(copy).await.unwrap();
-        assert_eq!(sim.peer(0).list().await.unwrap(), []);
+        assert_eq!(sim.peer(0).view().list().await.unwrap(), []);
     });
 }
 
@@ -311,17 +313,17 @@ fn undo_restores_a_removed_name_and_gives_a_released_version_to_the_users() {
         }
         sleep(mins(1)).await;
         assert!(
-            !sim.peer(1)
-                .restore_pin(cid(0))
+            !sim.peer(1).view()
+                .restore_pin(cid(0), false)
                 .await
                 .unwrap()
                 .pin
                 .options
                 .has_marks()
         );
-        sim.peer(0).remove("docs", None).await.unwrap();
+        sim.peer(0).view().remove("docs", None).await.unwrap();
         for n in [2, 1] {
-            sim.peer(0).restore_pin(cid(n)).await.unwrap();
+            sim.peer(0).view().restore_pin(cid(n), false).await.unwrap();
             sleep(mins(1)).await;
         }
         assert_eq!(
@@ -339,10 +341,10 @@ fn undo_of_a_removed_name_does_not_serve_an_older_version_first() {
         for n in 0..2 {
             switch(&sim, "docs", n).await;
         }
-        sim.peer(0).remove("docs", None).await.unwrap();
+        sim.peer(0).view().remove("docs", None).await.unwrap();
         sleep(secs(5)).await;
         for n in 0..2 {
-            sim.peer(0).restore_pin(cid(n)).await.unwrap();
+            sim.peer(0).view().restore_pin(cid(n), false).await.unwrap();
             sleep(secs(1) / 4).await;
         }
         sleep(mins(1)).await;
@@ -367,11 +369,11 @@ fn undo_restores_a_version_whose_content_another_name_has_kept() {
             switch(&sim, name, n).await;
         }
         sleep(mins(1)).await;
-        let surplus = sim.peer(0).restore_pin(cid(0)).await.unwrap_err();
+        let surplus = sim.peer(0).view().restore_pin(cid(0), false).await.unwrap_err();
         assert!(surplus.message.contains("nothing to restore"), "{surplus}");
-        sim.peer(0).remove("live", None).await.unwrap();
+        sim.peer(0).view().remove("live", None).await.unwrap();
         for n in [1, 2] {
-            sim.peer(0).restore_pin(cid(n)).await.unwrap();
+            sim.peer(0).view().restore_pin(cid(n), false).await.unwrap();
         }
         until_current(&sim, &[0, 1], "live", 2, mins(1)).await;
     });
@@ -385,14 +387,14 @@ fn peer_that_does_not_know_the_pinset_neither_reads_nor_publishes_names() {
         sim.crash(0).await;
         sim.clean_state(1).await;
         sim.start_all(&[1]).await;
-        assert!(sim.peer(1).published_names().current("docs").await.is_err());
+        assert!(sim.peer(1).file_layer().published_names().current("docs").await.is_err());
         let refusal = publish(&sim, 1, "docs", 1, on(&[1])).await.unwrap_err();
         assert!(
             refusal.message.contains("has not received the pinset"),
             "{refusal}"
         );
         sim.start_all(&[0]).await;
-        let announced = sim.peer(1).published_names().subscribe();
+        let announced = sim.peer(1).file_layer().published_names().subscribe();
         sim.until("the name is announced", mins(5), async || {
             announced.borrow().is_some()
         })

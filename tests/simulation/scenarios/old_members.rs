@@ -2,7 +2,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::api::acknowledgement::Notice;
-use cluster_compat::types::HealthState;
+use cluster_compat::types::{Pin, HealthState};
 use tokio::time::sleep;
 
 use crate::harness::{Content, Sim, mins, on, replicas, simulate};
@@ -31,8 +31,8 @@ fn old_member_is_named_and_relied_on_for_nothing_until_it_is_upgraded() {
         let content = Content::new(1);
         sim.ipfs.put(0, &content);
         let notice = Notice::default();
-        let pinned = notice.scope(sim.pin(0, &content, replicas(1, 2))).await;
-        pinned.unwrap();
+        let pin = Pin::with_options(content.cid, replicas(1, 2));
+        sim.reporting_to(0, &notice).pin(pin).await.unwrap();
         assert_eq!(sim.allocations(0, &content), [0]);
         assert!(notice.is_set());
         sim.peer(0).unpin(content.cid).await.unwrap();

@@ -1,6 +1,6 @@
 //! Which parts a sharded pin keeps, and with which replication factors.
 
-use cluster_compat::api::ClusterApi as _;
+use cluster_compat::api::{Files as _, ClusterApi as _};
 use cluster_compat::types::{HealthState, Party, Pin, PinType};
 use ipld::adder::{MAX_INDEX_LINKS, index_nodes, leaf_pin};
 use tokio::time::sleep;
@@ -124,7 +124,7 @@ fn restored_root_raises_the_factors_of_a_shared_shard() {
         let sibling = sibling_of(&sim, &file);
         sibling.pin(&sim, 0, peer, &on(&[0])).await.unwrap();
 
-        peer.restore_pin(file.root.cid).await.unwrap();
+        peer.view().restore_pin(file.root.cid, false).await.unwrap();
 
         assert_eq!(sim.allocations(0, &file.shards[0]), [0, 1, 2]);
         assert_eq!(sim.allocations(0, &sibling.shards[1]), [0]);
