@@ -3,19 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::misc::or_default;
-use super::peer::deserialize_some_peer;
-use super::why::{read_cid, write_cid, write_peer};
-use super::{Cid, PeerId};
+use super::{Cid, PeerId, as_text};
 use crate::go::time::Time;
 
 /// The pins that one peer's IPFS daemon is fetching, and the length of the peer's queues.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Activity {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -52,7 +47,7 @@ impl Activity {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FetchedPin {
     /// CID of the pin.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::cid::{CidJson, deserialize_cid};
+use super::cid::CidJson;
 use super::misc::or_default;
 use super::options::parse_int;
-use super::peer::{PeersJson, deserialize_peers};
-use super::{Cid, OptionsError, PeerId, PinMode, PinOptions};
+use super::peer::PeersJson;
+use super::{Cid, OptionsError, PeerId, PinMode, PinOptions, as_text};
 use crate::go::query::Query;
 
 /// Default shard size in bytes for a sharded add. Go clients send this value explicitly.
@@ -222,13 +222,13 @@ pub struct AddedOutput {
 struct AddedOutputJson {
     #[serde(default, deserialize_with = "or_default")]
     name: String,
-    #[serde(default, deserialize_with = "deserialize_cid")]
+    #[serde(default, with = "as_text")]
     cid: Option<Cid>,
     #[serde(default, deserialize_with = "or_default")]
     bytes: u64,
     #[serde(default, deserialize_with = "or_default")]
     size: u64,
-    #[serde(default, deserialize_with = "deserialize_peers")]
+    #[serde(default, with = "as_text")]
     allocations: Option<Vec<PeerId>>,
 }
 

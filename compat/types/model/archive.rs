@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::health::{read_cids, write_cids};
-use super::{Cid, HealthSummary};
+use super::{Cid, HealthSummary, as_text};
 use crate::go::time::Time;
 
 /// The facts about a cluster that `archive create` and `archive restore` need beside its pins.
@@ -25,7 +24,7 @@ pub struct ArchiveState {
     /// The IDs of the trusted members, including those that are offline.
     pub members: Vec<String>,
     /// The pins whose content has never arrived on any peer.
-    #[serde(serialize_with = "write_cids", deserialize_with = "read_cids")]
+    #[serde(with = "as_text")]
     pub never_stored: Vec<Cid>,
     /// What the cluster has beside its pins.
     pub settings: ClusterSettings,

@@ -4,11 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::misc::or_default;
-use super::peer::deserialize_some_peer;
-use super::why::{read_cid, write_cid, write_peer};
 use super::{
     Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, Replica, Retention,
-    TrackerStatus, parse_peer_id,
+    TrackerStatus, as_text, parse_peer_id,
 };
 use crate::go::time::Time;
 
@@ -16,7 +14,7 @@ use crate::go::time::Time;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRow {
     /// CID of the pin.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
@@ -46,10 +44,7 @@ pub struct AuditRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditPeer {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]

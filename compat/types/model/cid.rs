@@ -1,8 +1,7 @@
 //! Parsing, formatting and JSON encoding of CIDs, compatible with go-cid.
 
 pub use cid::Cid;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 
 use super::base::{self, Text};
 use super::{DecodeError, check_id_length, cid_fast};
@@ -169,16 +168,6 @@ impl Serialize for CidJson<'_> {
             Some(cid) => serializer.serialize_str(&cid_text(cid)),
             None => serializer.serialize_none(),
         }
-    }
-}
-
-/// Deserialises a CID string or `null`.
-pub(super) fn deserialize_cid<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<Cid>, D::Error> {
-    match Option::<std::borrow::Cow<str>>::deserialize(deserializer)? {
-        Some(text) => parse_cid(&text).map(Some).map_err(D::Error::custom),
-        None => Ok(None),
     }
 }
 

@@ -9,11 +9,9 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
-use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers};
 use super::{
-    Cid, CidError, Metric, PeerId, PeerIdError, Pin, TrackerStatus, excerpt, parse_cid,
+    Cid, CidError, Metric, PeerId, PeerIdError, Pin, TrackerStatus, as_text, excerpt, parse_cid,
     parse_peer_id,
 };
 use crate::api::failure::PinFailure;
@@ -131,23 +129,13 @@ pub struct Event {
     #[serde(default, deserialize_with = "or_default")]
     pub at: Time,
     /// CID of the affected pin.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "write_cid",
-        deserialize_with = "deserialize_cid"
-    )]
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "as_text")]
     pub cid: Option<Cid>,
     /// Name of the pin; for [`EventKind::Write`], the method and path of the request.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// ID of the affected peer.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_peer"
-    )]
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "as_text")]
     pub peer: Option<PeerId>,
     /// Name of the affected peer.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -159,20 +147,10 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
     /// The peers that the pin is allocated to. An empty list means all peers.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "write_peers",
-        deserialize_with = "deserialize_peers"
-    )]
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "as_text")]
     pub allocations: Option<Vec<PeerId>>,
     /// The pin's previous allocations, for [`EventKind::Reallocated`].
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "write_peers",
-        deserialize_with = "deserialize_peers"
-    )]
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "as_text")]
     pub before: Option<Vec<PeerId>>,
     /// Name of the expired metric, for [`EventKind::Alert`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -180,24 +158,6 @@ pub struct Event {
     /// Name of the scoped token whose request to this peer caused the event.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
-}
-
-pub(super) fn write_cid<S: Serializer>(
-    cid: &Option<Cid>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    CidJson(cid.as_ref()).serialize(serializer)
-}
-
-fn write_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Result<S::Ok, S::Error> {
-    PeerJson(peer.as_ref()).serialize(serializer)
-}
-
-fn write_peers<S: Serializer>(
-    peers: &Option<Vec<PeerId>>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    PeersJson(peers.as_deref()).serialize(serializer)
 }
 
 impl Event {

@@ -5,9 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::peer::deserialize_some_peer;
-use super::why::write_peer;
-use super::{Document, PeerId, Pin, QueryError};
+use super::{Document, PeerId, Pin, QueryError, as_text};
 
 /// Maximum length of a file name in bytes.
 pub const MAX_FILE_NAME_BYTES: usize = 255;
@@ -116,10 +114,7 @@ impl Document for FilePin {}
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchPercentage {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Number of blocks that the daemon has fetched so far.
     pub blocks: u64,

@@ -4,8 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::why::{read_cid, write_cid};
-use super::{Cid, ContentPath, FileKind, NameVersion, PinOptions};
+use super::{Cid, ContentPath, FileKind, NameVersion, PinOptions, as_text};
 use crate::go::query::path_escape_raw;
 use crate::go::time::Time;
 use crate::values::{ValueError, parse_duration};
@@ -56,7 +55,7 @@ pub enum FolderChange {
     /// Copies content that the cluster has or can fetch.
     Link {
         /// The source.
-        #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+        #[serde(with = "as_text")]
         cid: Cid,
         /// Its name inside a directory, or `.` for its entries. By default the CID.
         #[serde(default)]
@@ -138,7 +137,7 @@ pub struct PathVersion {
     /// What has become of the content.
     pub state: PathState,
     /// The CID of the content.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// What the content is.
     pub kind: FileKind,

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::PeerId;
+use super::as_text::PeerText;
 use super::misc::or_default;
-use super::peer::{PeerJson, PeerText, PeersJson, deserialize_some_peer};
+use super::peer::{PeerJson, PeersJson};
+use super::{PeerId, as_text};
 
 /// Connections among cluster peers and among their IPFS daemons. All maps are keyed by peer ID.
 #[derive(Debug, Clone, Deserialize)]
 pub struct ConnectGraph {
     /// The peer that built the graph.
-    #[serde(deserialize_with = "deserialize_some_peer")]
+    #[serde(with = "as_text")]
     pub cluster_id: PeerId,
     /// The name of each member.
     #[serde(default, deserialize_with = "or_default")]

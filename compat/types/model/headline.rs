@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::health::{read_cids, write_cids};
-use super::{Cid, HealthProblem, ProblemKind, Severity};
+use super::{Cid, HealthProblem, ProblemKind, Severity, as_text};
 
 /// One cause of trouble, which stands for one or more [`HealthProblem`]s.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +23,7 @@ pub struct Headline {
     /// The IDs of the peers that have the problem.
     pub peers: Vec<String>,
     /// Up to [`MAX_HEALTH_EXAMPLES`](super::MAX_HEALTH_EXAMPLES) of the affected pins.
-    #[serde(serialize_with = "write_cids", deserialize_with = "read_cids")]
+    #[serde(with = "as_text")]
     pub examples: Vec<Cid>,
     /// The command to run next.
     pub command: String,

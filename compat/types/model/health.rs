@@ -2,13 +2,10 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
-use super::peer::{PeerJson, deserialize_peer, deserialize_some_peer};
-use super::why::write_peer;
-use super::{Cid, PeerId};
+use super::{Cid, PeerId, as_text};
 use crate::go::time::Time;
 
 /// Maximum number of example CIDs in a [`HealthProblem`].
@@ -108,11 +105,7 @@ pub struct HealthProblem {
     /// Complete sentences that state the problem and its cause.
     pub message: String,
     /// The peer that has the problem, if it concerns one peer.
-    #[serde(
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "write_some_peer",
-        deserialize_with = "deserialize_peer"
-    )]
+    #[serde(skip_serializing_if = "Option::is_none", with = "as_text")]
     pub peer: Option<PeerId>,
     /// The name of `peer`, if it is known.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -120,7 +113,7 @@ pub struct HealthProblem {
     /// Number of affected pins. `None` if it is unknown or does not apply.
     pub pins: Option<u64>,
     /// Up to [`MAX_HEALTH_EXAMPLES`] of the affected pins.
-    #[serde(serialize_with = "write_cids", deserialize_with = "read_cids")]
+    #[serde(with = "as_text")]
     pub examples: Vec<Cid>,
     /// The command to run next.
     pub command: String,
@@ -248,10 +241,7 @@ impl fmt::Display for Severity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthPeer {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub id: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -277,26 +267,6 @@ pub struct HealthPeer {
     /// Storage limit of the peer's IPFS repository.
     #[serde(default)]
     pub total_bytes: Option<u64>,
-}
-
-fn write_some_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Result<S::Ok, S::Error> {
-    PeerJson(peer.as_ref()).serialize(serializer)
-}
-
-pub(super) fn write_cids<S: Serializer>(cids: &[Cid], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(cids.iter().map(|cid| CidJson(Some(cid))))
-}
-
-pub(super) fn read_cids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Cid>, D::Error> {
-    #[derive(Deserialize)]
-    struct Example(#[serde(deserialize_with = "deserialize_cid")] Option<Cid>);
-
-    let examples = Option::<Vec<Example>>::deserialize(deserializer)?;
-    Ok(examples
-        .into_iter()
-        .flatten()
-        .filter_map(|example| example.0)
-        .collect())
 }
 
 #[cfg(test)]

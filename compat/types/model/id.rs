@@ -3,20 +3,20 @@
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::addr::{AddrsJson, deserialize_addrs};
+use super::addr::AddrsJson;
 use super::misc::or_default;
-use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers};
-use super::{Multiaddr, PeerId};
+use super::peer::{PeerJson, PeersJson};
+use super::{Multiaddr, PeerId, as_text};
 
 /// The identity of an IPFS daemon, as reported by its cluster peer.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct IpfsId {
     /// The daemon's peer ID, or `None` if the daemon did not respond.
-    #[serde(deserialize_with = "deserialize_peer")]
+    #[serde(with = "as_text")]
     pub id: Option<PeerId>,
     /// The daemon's addresses. `None` is JSON `null`.
-    #[serde(deserialize_with = "deserialize_addrs")]
+    #[serde(with = "as_text")]
     pub addresses: Option<Vec<Multiaddr>>,
     /// The error if the daemon did not respond, otherwise empty.
     #[serde(deserialize_with = "or_default")]
@@ -28,16 +28,16 @@ pub struct IpfsId {
 #[serde(default)]
 pub struct Id {
     /// The peer's ID. `None` is the empty string in JSON.
-    #[serde(deserialize_with = "deserialize_peer")]
+    #[serde(with = "as_text")]
     pub id: Option<PeerId>,
     /// The peer's listen addresses, each ending in `/p2p/<id>`. `None` is JSON `null`.
-    #[serde(deserialize_with = "deserialize_addrs")]
+    #[serde(with = "as_text")]
     pub addresses: Option<Vec<Multiaddr>>,
     /// The current cluster members, including this peer. `None` is JSON `null`.
-    #[serde(deserialize_with = "deserialize_peers")]
+    #[serde(with = "as_text")]
     pub cluster_peers: Option<Vec<PeerId>>,
     /// Known addresses of the other members. `None` is JSON `null`.
-    #[serde(deserialize_with = "deserialize_addrs")]
+    #[serde(with = "as_text")]
     pub cluster_peers_addresses: Option<Vec<Multiaddr>>,
     /// The ipfs-cluster version that the peer reports.
     #[serde(deserialize_with = "or_default")]

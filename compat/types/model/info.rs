@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::addr::{AddrsJson, deserialize_addrs};
-use super::cid::{CidJson, deserialize_cid};
+use super::addr::AddrsJson;
+use super::cid::CidJson;
 use super::misc::or_default;
-use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers, with_peer_text};
-use super::{Cid, Multiaddr, PeerId, Retention, TrackerStatus};
+use super::peer::{PeerJson, PeersJson, with_peer_text};
+use super::{Cid, Multiaddr, PeerId, Retention, TrackerStatus, as_text};
 use crate::go::time::Time;
 
 /// The status of a pin on one peer, without the pin's own fields.
@@ -62,16 +62,16 @@ pub struct PinInfo {
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct GlobalPinInfo {
     /// CID of the pin. `None` until the first [`PinInfo`] has been added.
-    #[serde(default, deserialize_with = "deserialize_cid")]
+    #[serde(default, with = "as_text")]
     pub cid: Option<Cid>,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
     /// The peers that the pin is allocated to. `None` is JSON `null`.
-    #[serde(default, deserialize_with = "deserialize_peers")]
+    #[serde(default, with = "as_text")]
     pub allocations: Option<Vec<PeerId>>,
     /// Addresses of peers that provide the content. `None` is JSON `null`.
-    #[serde(default, deserialize_with = "deserialize_addrs")]
+    #[serde(default, with = "as_text")]
     pub origins: Option<Vec<Multiaddr>>,
     /// Time at which the pin was submitted to the cluster.
     #[serde(default, deserialize_with = "or_default")]
@@ -250,9 +250,9 @@ impl Serialize for PinInfoShort {
 struct PinInfoShortJson {
     #[serde(default, deserialize_with = "or_default")]
     peername: String,
-    #[serde(default, deserialize_with = "deserialize_peer")]
+    #[serde(default, with = "as_text")]
     ipfs_peer_id: Option<PeerId>,
-    #[serde(default, deserialize_with = "deserialize_addrs")]
+    #[serde(default, with = "as_text")]
     ipfs_peer_addresses: Option<Vec<Multiaddr>>,
     #[serde(default, deserialize_with = "or_default")]
     status: TrackerStatus,

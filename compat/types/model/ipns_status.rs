@@ -2,9 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Cid;
-use super::cid::deserialize_cid;
-use super::event::write_cid;
+use super::{Cid, as_text};
 
 /// The IPNS record that a peer keeps pointing at the current version of a published name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,11 +13,7 @@ pub struct IpnsStatus {
     /// The IPNS name, such as `k51…`. Empty until the daemon has listed the key.
     pub name: String,
     /// The CID that the peer has last published since it started.
-    #[serde(
-        default,
-        serialize_with = "write_cid",
-        deserialize_with = "deserialize_cid"
-    )]
+    #[serde(default, with = "as_text")]
     pub cid: Option<Cid>,
     /// Why the last attempt failed. Empty if it succeeded.
     pub error: String,

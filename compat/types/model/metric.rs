@@ -3,9 +3,9 @@
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::PeerId;
 use super::misc::or_default;
-use super::peer::{PeerJson, deserialize_peer};
+use super::peer::PeerJson;
+use super::{PeerId, as_text};
 use crate::go::time::{Duration, Time};
 
 /// One sample of a peer's metric.
@@ -16,7 +16,7 @@ pub struct Metric {
     #[serde(deserialize_with = "or_default")]
     pub name: String,
     /// The peer that the metric describes. `None` is the empty string in JSON.
-    #[serde(deserialize_with = "deserialize_peer")]
+    #[serde(with = "as_text")]
     pub peer: Option<PeerId>,
     /// The metric's value as text.
     #[serde(deserialize_with = "or_default")]

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::cid::{CidJson, deserialize_cid};
-use super::peer::{PeerJson, deserialize_some_peer};
-use super::{Cid, PeerId};
+use super::cid::CidJson;
+use super::peer::PeerJson;
+use super::{Cid, PeerId, as_text};
 use crate::text::counted;
 
 /// Deserialises a field, mapping `null` to the default value as Go does.
@@ -46,7 +46,7 @@ pub type Bandwidths = BTreeMap<String, Bandwidth>;
 #[derive(Debug, Clone, Deserialize)]
 pub struct RepoGcKey {
     /// CID of the removed block. `None` is JSON `null`.
-    #[serde(default, deserialize_with = "deserialize_cid")]
+    #[serde(default, with = "as_text")]
     pub key: Option<Cid>,
     /// The error message, if a block could not be removed.
     #[serde(default, deserialize_with = "or_default")]
@@ -57,7 +57,7 @@ pub struct RepoGcKey {
 #[derive(Debug, Clone, Deserialize)]
 pub struct RepoGc {
     /// ID of the peer.
-    #[serde(deserialize_with = "deserialize_some_peer")]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Name of the peer.
     #[serde(default, deserialize_with = "or_default")]

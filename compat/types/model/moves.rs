@@ -1,37 +1,25 @@
 //! Types for draining peers, moving replicas and maintenance mode.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::misc::or_default;
-use super::peer::{PeerJson, deserialize_peer, deserialize_some_peer};
-use super::why::{read_cid, write_cid, write_peer};
-use super::{Cid, PeerId};
+use super::{Cid, PeerId, as_text};
 use crate::go::time::Time;
 
 /// The state of a drained peer, which gets no new pins while its existing pins move to other peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
     /// ID of the drained peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub id: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
     /// The peer that receives the pins. `None` means any eligible peer.
-    #[serde(
-        default,
-        serialize_with = "write_some_peer",
-        deserialize_with = "deserialize_peer"
-    )]
+    #[serde(default, with = "as_text")]
     pub to: Option<PeerId>,
     /// The member that carries out the moves.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub moved_by: PeerId,
     /// Time at which the drain started.
     #[serde(default, deserialize_with = "or_default")]
@@ -54,22 +42,16 @@ pub struct Drain {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinMove {
     /// CID of the pin.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
     /// The peer that gives up its replica.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub from: PeerId,
     /// The peer that receives the replica. It fetches the content before the source releases it.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub to: PeerId,
     /// Size of the content in bytes, if it was determined.
     #[serde(default)]
@@ -83,10 +65,7 @@ pub struct PinMove {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
     /// The member that carries out the moves.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Name of the member. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -112,10 +91,7 @@ pub struct MoveProgress {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub id: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -132,7 +108,7 @@ pub struct Maintenance {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinAtRisk {
     /// CID of the pin.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
@@ -165,10 +141,6 @@ impl PinAtRisk {
     pub fn is_tolerable_shortfall(&self) -> bool {
         self.remaining >= self.min.saturating_sub(1).max(1)
     }
-}
-
-fn write_some_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Result<S::Ok, S::Error> {
-    PeerJson(peer.as_ref()).serialize(serializer)
 }
 
 #[cfg(test)]

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::why::{read_cid, write_cid};
-use super::{Cid, FollowStatus, IpnsStatus, Lineage, Pin, VersionClaim, excerpt, parse_cid};
+use super::{
+    Cid, FollowStatus, IpnsStatus, Lineage, Pin, VersionClaim, as_text, excerpt, parse_cid,
+};
 use crate::api;
 use crate::go::quote::quote;
 use crate::go::time::Time;
@@ -53,7 +54,7 @@ pub struct NameVersion {
     /// Identifies the version within its name.
     pub id: String,
     /// The root of the content.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// The role of the version in its name.
     pub state: VersionState,

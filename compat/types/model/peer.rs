@@ -1,8 +1,7 @@
 //! Parsing, formatting and JSON encoding of peer IDs, compatible with go-libp2p.
 
 pub use libp2p_identity::PeerId;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 
 use super::DecodeError;
 use super::base::Text;
@@ -112,35 +111,6 @@ impl Serialize for PeersJson<'_> {
         }
     }
 }
-
-/// Deserialises an optional peer ID. Both `null` and `""` yield `None`.
-pub(super) fn deserialize_peer<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<PeerId>, D::Error> {
-    match Option::<std::borrow::Cow<str>>::deserialize(deserializer)? {
-        Some(text) if !text.is_empty() => parse_peer_id(&text).map(Some).map_err(D::Error::custom),
-        _ => Ok(None),
-    }
-}
-
-/// Deserialises a required peer ID.
-pub(super) fn deserialize_some_peer<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<PeerId, D::Error> {
-    deserialize_peer(deserializer)?.ok_or_else(|| D::Error::custom("peer ID is missing"))
-}
-
-/// Deserialises a list of peer IDs or `null`.
-pub(super) fn deserialize_peers<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<Vec<PeerId>>, D::Error> {
-    Ok(Option::<Vec<PeerText>>::deserialize(deserializer)?
-        .map(|peers| peers.into_iter().map(|peer| peer.0).collect()))
-}
-
-/// Wrapper for deserialising a peer ID inside a list or map.
-#[derive(Deserialize)]
-pub(super) struct PeerText(#[serde(deserialize_with = "deserialize_some_peer")] pub(super) PeerId);
 
 #[cfg(test)]
 mod tests {

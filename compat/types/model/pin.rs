@@ -5,12 +5,11 @@ use std::fmt;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::addr::deserialize_addrs;
-use super::cid::{CidJson, deserialize_cid};
+use super::cid::CidJson;
 use super::misc::or_default;
 use super::options::serialize_fields;
-use super::peer::{PeersJson, deserialize_peers};
-use super::{Cid, Multiaddr, PeerId, PinMode, PinOptions};
+use super::peer::PeersJson;
+use super::{Cid, Multiaddr, PeerId, PinMode, PinOptions, as_text};
 use crate::go::time::Time;
 
 /// The role of a pin. Every type except `Data` and `Bad` belongs to a sharded add.
@@ -257,25 +256,25 @@ pub(super) struct PinJson<T, M, D> {
     pub(super) mode: Option<M>,
     #[serde(default, deserialize_with = "or_default")]
     shard_size: u64,
-    #[serde(default, deserialize_with = "deserialize_peers")]
+    #[serde(default, with = "as_text")]
     user_allocations: Option<Vec<PeerId>>,
     #[serde(default, deserialize_with = "or_default")]
     expire_at: Time,
     #[serde(default)]
     metadata: Option<std::collections::BTreeMap<String, String>>,
-    #[serde(default, deserialize_with = "deserialize_cid")]
+    #[serde(default, with = "as_text")]
     pin_update: Option<Cid>,
-    #[serde(default, deserialize_with = "deserialize_addrs")]
+    #[serde(default, with = "as_text")]
     origins: Option<Vec<Multiaddr>>,
-    #[serde(default, deserialize_with = "deserialize_cid")]
+    #[serde(default, with = "as_text")]
     pub(super) cid: Option<Cid>,
     #[serde(default, rename = "type")]
     pub(super) pin_type: Option<T>,
-    #[serde(default, deserialize_with = "deserialize_peers")]
+    #[serde(default, with = "as_text")]
     allocations: Option<Vec<PeerId>>,
     #[serde(default, deserialize_with = "or_default")]
     pub(super) max_depth: D,
-    #[serde(default, deserialize_with = "deserialize_cid")]
+    #[serde(default, with = "as_text")]
     reference: Option<Cid>,
     #[serde(default, deserialize_with = "or_default")]
     timestamp: Time,

@@ -3,20 +3,20 @@
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::PeerId;
 use super::misc::or_default;
-use super::peer::{PeerJson, deserialize_peer, deserialize_some_peer};
+use super::peer::PeerJson;
+use super::{PeerId, as_text};
 
 /// The state of the Raft log and membership, as seen by one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct RaftHealth {
     /// The reporting peer.
-    #[serde(deserialize_with = "deserialize_some_peer")]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// The peer's Raft role: `leader`, `follower`, `candidate` or `learner`.
     pub state: String,
     /// The current leader, or `None` if there is none.
-    #[serde(default, deserialize_with = "deserialize_peer")]
+    #[serde(default, with = "as_text")]
     pub leader: Option<PeerId>,
     /// The current Raft term.
     #[serde(default)]
@@ -36,7 +36,7 @@ pub struct RaftHealth {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct RaftMember {
     /// ID of the member.
-    #[serde(deserialize_with = "deserialize_some_peer")]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Name of the member. Empty if unknown.
     #[serde(default)]

@@ -3,9 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::why::{read_cid, write_cid};
 use super::{
-    AuditPeer, Cid, GlobalPinInfo, PeerId, Pin, PinType, Replica, TrackerStatus, parse_peer_id,
+    AuditPeer, Cid, GlobalPinInfo, PeerId, Pin, PinType, Replica, TrackerStatus, as_text,
+    parse_peer_id,
 };
 
 /// Maximum number of CIDs whose replicas are counted in one request.
@@ -92,7 +92,7 @@ impl ReplicaReport {
 #[non_exhaustive]
 pub struct ReplicaCount {
     /// CID of the pin.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// Number of replicas that count.
     pub confirmed: u64,

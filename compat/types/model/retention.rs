@@ -1,10 +1,9 @@
 //! A replica that a peer keeps although the pin is not allocated to it.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::PeerId;
 use super::misc::or_default;
-use super::peer::{PeersJson, deserialize_peers};
+use super::{PeerId, as_text};
 
 /// The reason why a peer keeps a replica that is not allocated to it: too few of the allocated
 /// peers report the pin as `pinned`.
@@ -18,11 +17,7 @@ pub struct Retention {
     pub confirmed: u64,
     /// The allocated peers that have not reported `pinned`, or whose reports do not count because
     /// they are untrusted.
-    #[serde(
-        default,
-        serialize_with = "write_peers",
-        deserialize_with = "read_peers"
-    )]
+    #[serde(default, with = "as_text")]
     pub waiting_for: Vec<PeerId>,
 }
 
@@ -43,12 +38,4 @@ impl Retention {
         };
         format!("{confirmed} of {needed} replicas confirmed, waiting for {waiting}")
     }
-}
-
-fn write_peers<S: Serializer>(peers: &[PeerId], serializer: S) -> Result<S::Ok, S::Error> {
-    PeersJson(Some(peers)).serialize(serializer)
-}
-
-fn read_peers<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerId>, D::Error> {
-    Ok(deserialize_peers(deserializer)?.unwrap_or_default())
 }

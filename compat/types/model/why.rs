@@ -1,11 +1,9 @@
 //! Diagnostic responses about pins and peers. The Go implementation does not have them.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
-use super::peer::{PeerJson, PeersJson, deserialize_peers, deserialize_some_peer};
-use super::{Cid, GlobalPinInfo, Id, Metric, PeerId, Pin, TrackerStatus};
+use super::{Cid, GlobalPinInfo, Id, Metric, PeerId, Pin, TrackerStatus, as_text};
 use crate::go::time::Time;
 
 /// Name of the metric that peers send as a heartbeat.
@@ -16,7 +14,7 @@ const PING: &str = "ping";
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Why {
     /// The CID being explained.
-    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    #[serde(with = "as_text")]
     pub cid: Cid,
     /// The pinset entry, or `None` if the CID is not in the pinset.
     #[serde(default)]
@@ -39,10 +37,7 @@ pub const LONG_GONE_AFTER: std::time::Duration = std::time::Duration::from_hours
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MissingPeer {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub id: PeerId,
     /// The last name that the peer reported.
     #[serde(default, deserialize_with = "or_default")]
@@ -64,10 +59,7 @@ impl MissingPeer {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WhyPeer {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
@@ -109,10 +101,7 @@ pub struct WhyPeer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetching {
     /// ID of the peer.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub peer: PeerId,
     /// Number of blocks that the daemon has fetched so far.
     pub blocks: u64,
@@ -125,17 +114,10 @@ pub struct Choice {
     #[serde(default, deserialize_with = "or_default")]
     pub at: Time,
     /// The peer that chose where the pin is stored.
-    #[serde(
-        serialize_with = "write_peer",
-        deserialize_with = "deserialize_some_peer"
-    )]
+    #[serde(with = "as_text")]
     pub by: PeerId,
     /// The peers that the user requested, which take precedence over others.
-    #[serde(
-        default,
-        serialize_with = "write_peers",
-        deserialize_with = "read_peers"
-    )]
+    #[serde(default, with = "as_text")]
     pub preferred: Vec<PeerId>,
     /// The candidates' metrics at the time of the allocation, most significant first.
     #[serde(default, deserialize_with = "or_default")]
@@ -175,26 +157,6 @@ pub struct About {
     /// Multiaddresses of the embedded IPFS node's HTTP gateway. Empty if there is none.
     #[serde(deserialize_with = "or_default")]
     pub gateways: Vec<String>,
-}
-
-pub(super) fn write_cid<S: Serializer>(cid: &Cid, serializer: S) -> Result<S::Ok, S::Error> {
-    CidJson(Some(cid)).serialize(serializer)
-}
-
-pub(super) fn read_cid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Cid, D::Error> {
-    deserialize_cid(deserializer)?.ok_or_else(|| serde::de::Error::missing_field("cid"))
-}
-
-fn write_peers<S: Serializer>(peers: &[PeerId], serializer: S) -> Result<S::Ok, S::Error> {
-    PeersJson(Some(peers)).serialize(serializer)
-}
-
-fn read_peers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerId>, D::Error> {
-    Ok(deserialize_peers(deserializer)?.unwrap_or_default())
-}
-
-pub(super) fn write_peer<S: Serializer>(peer: &PeerId, serializer: S) -> Result<S::Ok, S::Error> {
-    PeerJson(Some(peer)).serialize(serializer)
 }
 
 impl Why {
