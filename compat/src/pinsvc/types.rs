@@ -104,7 +104,7 @@ impl PinStatus {
 }
 
 /// One page of the response to `GET /pins`.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub(super) struct PinList {
     /// Total number of matching pins, regardless of the limit.
     pub(super) count: u64,
@@ -562,15 +562,6 @@ impl Serialize for Info<'_> {
         }
         out.serialize_entry("warning1", "CID used for requestID. Conflicts possible")?;
         out.serialize_entry("warning2", "experimental")?;
-        out.end()
-    }
-}
-
-impl Serialize for PinList {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("PinList", 2)?;
-        out.serialize_field("count", &self.count)?;
-        out.serialize_field("results", &self.results)?;
         out.end()
     }
 }

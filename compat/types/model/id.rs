@@ -1,19 +1,16 @@
 //! Identities of cluster peers and their IPFS daemons (`GET /id`).
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::addr::AddrsJson;
 use super::misc::or_default;
-use super::peer::{PeerJson, PeersJson};
 use super::{Multiaddr, PeerId, as_text};
 
 /// The identity of an IPFS daemon, as reported by its cluster peer.
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct IpfsId {
     /// The daemon's peer ID, or `None` if the daemon did not respond.
-    #[serde(with = "as_text")]
+    #[serde(with = "as_text", skip_serializing_if = "Option::is_none")]
     pub id: Option<PeerId>,
     /// The daemon's addresses. `None` is JSON `null`.
     #[serde(with = "as_text")]
@@ -24,7 +21,7 @@ pub struct IpfsId {
 }
 
 /// The identity of a cluster peer.
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Id {
     /// The peer's ID. `None` is the empty string in JSON.
@@ -57,38 +54,6 @@ pub struct Id {
     /// The peer's configured name.
     #[serde(deserialize_with = "or_default")]
     pub peername: String,
-}
-
-impl Serialize for IpfsId {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("IPFSID", 3)?;
-        if self.id.is_some() {
-            out.serialize_field("id", &PeerJson(self.id.as_ref()))?;
-        }
-        out.serialize_field("addresses", &AddrsJson(self.addresses.as_deref()))?;
-        out.serialize_field("error", &self.error)?;
-        out.end()
-    }
-}
-
-impl Serialize for Id {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("ID", 10)?;
-        out.serialize_field("id", &PeerJson(self.id.as_ref()))?;
-        out.serialize_field("addresses", &AddrsJson(self.addresses.as_deref()))?;
-        out.serialize_field("cluster_peers", &PeersJson(self.cluster_peers.as_deref()))?;
-        out.serialize_field(
-            "cluster_peers_addresses",
-            &AddrsJson(self.cluster_peers_addresses.as_deref()),
-        )?;
-        out.serialize_field("version", &self.version)?;
-        out.serialize_field("commit", &self.commit)?;
-        out.serialize_field("rpc_protocol_version", &self.rpc_protocol_version)?;
-        out.serialize_field("error", &self.error)?;
-        out.serialize_field("ipfs", &self.ipfs)?;
-        out.serialize_field("peername", &self.peername)?;
-        out.end()
-    }
 }
 
 #[cfg(test)]

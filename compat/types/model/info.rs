@@ -6,9 +6,8 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::addr::AddrsJson;
-use super::cid::CidJson;
 use super::misc::or_default;
-use super::peer::{PeerJson, PeersJson, with_peer_text};
+use super::peer::{PeerJson, with_peer_text};
 use super::{Cid, Multiaddr, PeerId, Retention, TrackerStatus, as_text};
 use crate::go::time::Time;
 
@@ -59,7 +58,7 @@ pub struct PinInfo {
 }
 
 /// A pin and its status on each peer.
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct GlobalPinInfo {
     /// CID of the pin. `None` until the first [`PinInfo`] has been added.
     #[serde(default, with = "as_text")]
@@ -282,20 +281,6 @@ impl<'de> Deserialize<'de> for PinInfoShort {
             priority_pin: json.priority_pin,
             retained: json.retained,
         })
-    }
-}
-
-impl Serialize for GlobalPinInfo {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("GlobalPinInfo", 7)?;
-        out.serialize_field("cid", &CidJson(self.cid.as_ref()))?;
-        out.serialize_field("name", &self.name)?;
-        out.serialize_field("allocations", &PeersJson(self.allocations.as_deref()))?;
-        out.serialize_field("origins", &AddrsJson(self.origins.as_deref()))?;
-        out.serialize_field("created", &self.created)?;
-        out.serialize_field("metadata", &self.metadata)?;
-        out.serialize_field("peer_map", &self.peer_map)?;
-        out.end()
     }
 }
 

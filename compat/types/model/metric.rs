@@ -1,15 +1,13 @@
 //! Metrics that peers publish about themselves, and alerts about expired metrics.
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::misc::or_default;
-use super::peer::PeerJson;
 use super::{PeerId, as_text};
 use crate::go::time::{Duration, Time};
 
 /// One sample of a peer's metric.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Metric {
     /// Name of the metric, such as `ping`, `freespace` or `tag:group`.
@@ -50,28 +48,8 @@ impl Metric {
     }
 }
 
-/// Serialises the fields of a metric. They are also inlined in the JSON of an alert.
-fn serialize_fields<S: SerializeStruct>(metric: &Metric, out: &mut S) -> Result<(), S::Error> {
-    out.serialize_field("name", &metric.name)?;
-    out.serialize_field("peer", &PeerJson(metric.peer.as_ref()))?;
-    out.serialize_field("value", &metric.value)?;
-    out.serialize_field("expire", &metric.expire)?;
-    out.serialize_field("valid", &metric.valid)?;
-    out.serialize_field("weight", &metric.weight)?;
-    out.serialize_field("partitionable", &metric.partitionable)?;
-    out.serialize_field("received_at", &metric.received_at)
-}
-
-impl Serialize for Metric {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("Metric", 8)?;
-        serialize_fields(self, &mut out)?;
-        out.end()
-    }
-}
-
 /// A notification that a peer's metric expired without being renewed.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Alert {
     /// The last sample of the metric that arrived before it expired.
     #[serde(flatten)]
@@ -79,15 +57,6 @@ pub struct Alert {
     /// Time at which this peer detected the expiry.
     #[serde(default, deserialize_with = "or_default")]
     pub triggered_at: Time,
-}
-
-impl Serialize for Alert {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("Alert", 9)?;
-        serialize_fields(&self.metric, &mut out)?;
-        out.serialize_field("triggered_at", &self.triggered_at)?;
-        out.end()
-    }
 }
 
 #[cfg(test)]

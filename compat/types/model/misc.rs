@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use super::cid::CidJson;
-use super::peer::PeerJson;
 use super::{Cid, PeerId, as_text};
 use crate::text::counted;
 
@@ -43,18 +40,22 @@ pub struct Bandwidth {
 pub type Bandwidths = BTreeMap<String, Bandwidth>;
 
 /// One result of a garbage collection: a removed block or an error.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RepoGcKey {
     /// CID of the removed block. `None` is JSON `null`.
     #[serde(default, with = "as_text")]
     pub key: Option<Cid>,
     /// The error message, if a block could not be removed.
-    #[serde(default, deserialize_with = "or_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub error: String,
 }
 
 /// The result of garbage collection on one peer's IPFS daemon.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RepoGc {
     /// ID of the peer.
     #[serde(with = "as_text")]
@@ -66,7 +67,11 @@ pub struct RepoGc {
     #[serde(default)]
     pub keys: Option<Vec<RepoGcKey>>,
     /// The error message, if the entire garbage collection failed.
-    #[serde(default, deserialize_with = "or_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub error: String,
 }
 
@@ -149,30 +154,6 @@ pub struct Block {
     /// Whether the block is redundant: it is a duplicate, or it is sent only to match the Go
     /// implementation. The IPFS daemon need not confirm that it stored such a block.
     pub is_spare: bool,
-}
-
-impl Serialize for RepoGcKey {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("IPFSRepoGC", 2)?;
-        out.serialize_field("key", &CidJson(self.key.as_ref()))?;
-        if !self.error.is_empty() {
-            out.serialize_field("error", &self.error)?;
-        }
-        out.end()
-    }
-}
-
-impl Serialize for RepoGc {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("RepoGC", 4)?;
-        out.serialize_field("peer", &PeerJson(Some(&self.peer)))?;
-        out.serialize_field("peername", &self.peername)?;
-        out.serialize_field("keys", &self.keys)?;
-        if !self.error.is_empty() {
-            out.serialize_field("error", &self.error)?;
-        }
-        out.end()
-    }
 }
 
 #[cfg(test)]

@@ -1,14 +1,12 @@
 //! The state of a Raft cluster (`GET /health/raft`).
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::misc::or_default;
-use super::peer::PeerJson;
 use super::{PeerId, as_text};
 
 /// The state of the Raft log and membership, as seen by one peer.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftHealth {
     /// The reporting peer.
     #[serde(with = "as_text")]
@@ -33,7 +31,7 @@ pub struct RaftHealth {
 }
 
 /// A member of a Raft cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftMember {
     /// ID of the member.
     #[serde(with = "as_text")]
@@ -48,31 +46,6 @@ pub struct RaftMember {
     /// leader could not be queried.
     #[serde(default)]
     pub lag: Option<u64>,
-}
-
-impl Serialize for RaftHealth {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("RaftHealth", 7)?;
-        out.serialize_field("peer", &PeerJson(Some(&self.peer)))?;
-        out.serialize_field("state", &self.state)?;
-        out.serialize_field("leader", &PeerJson(self.leader.as_ref()))?;
-        out.serialize_field("term", &self.term)?;
-        out.serialize_field("last_index", &self.last_index)?;
-        out.serialize_field("applied_index", &self.applied_index)?;
-        out.serialize_field("members", &self.members)?;
-        out.end()
-    }
-}
-
-impl Serialize for RaftMember {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("RaftMember", 4)?;
-        out.serialize_field("peer", &PeerJson(Some(&self.peer)))?;
-        out.serialize_field("peername", &self.peername)?;
-        out.serialize_field("voter", &self.voter)?;
-        out.serialize_field("lag", &self.lag)?;
-        out.end()
-    }
 }
 
 #[cfg(test)]
