@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::cid::CidJson;
 use super::misc::or_default;
 use super::options::parse_int;
-use super::peer::PeersJson;
 use super::{Cid, OptionsError, PeerId, PinMode, PinOptions, as_text};
 use crate::go::query::Query;
 
@@ -203,70 +200,28 @@ fn parse_bool(query: &Query, name: &'static str, default: bool) -> Result<bool, 
 }
 
 /// One output event of an add request: a finished file or directory, or a progress report.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
-#[serde(from = "AddedOutputJson")]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "struct AddedOutputJson")]
 pub struct AddedOutput {
     /// Path of the file or directory.
+    #[serde(deserialize_with = "or_default")]
     pub name: String,
     /// Root CID of the entry. `None` (JSON `null`) in progress events.
+    #[serde(with = "as_text")]
     pub cid: Option<Cid>,
     /// Number of bytes of the file read so far. Set only in progress events.
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_zero")]
     pub bytes: u64,
     /// Cumulative size of the entry's DAG in bytes.
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "is_zero")]
     pub size: u64,
     /// The peers that received the blocks.
+    #[serde(with = "as_text", skip_serializing_if = "Vec::is_empty")]
     pub allocations: Vec<PeerId>,
 }
 
-#[derive(Deserialize)]
-struct AddedOutputJson {
-    #[serde(default, deserialize_with = "or_default")]
-    name: String,
-    #[serde(default, with = "as_text")]
-    cid: Option<Cid>,
-    #[serde(default, deserialize_with = "or_default")]
-    bytes: u64,
-    #[serde(default, deserialize_with = "or_default")]
-    size: u64,
-    #[serde(default, with = "as_text")]
-    allocations: Option<Vec<PeerId>>,
-}
-
-impl From<AddedOutputJson> for AddedOutput {
-    fn from(json: AddedOutputJson) -> Self {
-        let AddedOutputJson {
-            name,
-            cid,
-            bytes,
-            size,
-            allocations,
-        } = json;
-        Self {
-            name,
-            cid,
-            bytes,
-            size,
-            allocations: allocations.unwrap_or_default(),
-        }
-    }
-}
-
-impl Serialize for AddedOutput {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("AddedOutput", 5)?;
-        out.serialize_field("name", &self.name)?;
-        out.serialize_field("cid", &CidJson(self.cid.as_ref()))?;
-        if self.bytes > 0 {
-            out.serialize_field("bytes", &self.bytes)?;
-        }
-        if self.size > 0 {
-            out.serialize_field("size", &self.size)?;
-        }
-        if !self.allocations.is_empty() {
-            out.serialize_field("allocations", &PeersJson(Some(&self.allocations)))?;
-        }
-        out.end()
-    }
+const fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 #[cfg(test)]

@@ -136,3 +136,14 @@ impl AsText for Option<Vec<Multiaddr>> {
         deserialize_addrs(deserializer)
     }
 }
+
+/// `null` is read as the empty list.
+impl AsText for Vec<Multiaddr> {
+    fn write<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        AddrsJson(Some(self)).serialize(serializer)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(deserialize_addrs(deserializer)?.unwrap_or_default())
+    }
+}

@@ -2,37 +2,45 @@
 
 use std::collections::BTreeMap;
 
-use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::addr::AddrsJson;
 use super::misc::or_default;
-use super::peer::{PeerJson, with_peer_text};
+use super::peer::with_peer_text;
 use super::{Cid, Multiaddr, PeerId, Retention, TrackerStatus, as_text};
 use crate::go::time::Time;
 
 /// The status of a pin on one peer, without the pin's own fields.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(expecting = "struct PinInfoShortJson")]
 pub struct PinInfoShort {
     /// Configured name of the peer.
+    #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
     /// Peer ID of the peer's IPFS daemon, if known.
+    #[serde(default, with = "as_text", skip_serializing_if = "Option::is_none")]
     pub ipfs_peer_id: Option<PeerId>,
     /// Addresses of the peer's IPFS daemon, if known.
+    #[serde(default, with = "as_text", skip_serializing_if = "Vec::is_empty")]
     pub ipfs_peer_addresses: Vec<Multiaddr>,
     /// Status of the pin on this peer.
+    #[serde(default, deserialize_with = "or_default")]
     pub status: TrackerStatus,
     /// Time of the last status change.
+    #[serde(default, deserialize_with = "or_default")]
     pub timestamp: Time,
     /// The error message if the last operation failed, otherwise empty.
+    #[serde(default, deserialize_with = "or_default")]
     pub error: String,
     /// Number of times that the peer has attempted the pin or unpin operation.
+    #[serde(default, deserialize_with = "or_default")]
     pub attempt_count: u64,
     /// Whether the peer queues this pin with priority, as it does for recent pins with few failed
     /// attempts.
+    #[serde(default, deserialize_with = "or_default")]
     pub priority_pin: bool,
     /// Set if the peer still keeps a replica although the pin is allocated to other peers (status
     /// `remote`). Omitted from JSON otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained: Option<Box<Retention>>,
 }
 
@@ -216,71 +224,6 @@ impl GlobalPinInfo {
                 .peer_map
                 .values()
                 .any(|short| short.status.matches(filter))
-    }
-}
-
-impl Serialize for PinInfoShort {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("PinInfoShort", 8)?;
-        out.serialize_field("peername", &self.peername)?;
-        if self.ipfs_peer_id.is_some() {
-            out.serialize_field("ipfs_peer_id", &PeerJson(self.ipfs_peer_id.as_ref()))?;
-        }
-        if !self.ipfs_peer_addresses.is_empty() {
-            out.serialize_field(
-                "ipfs_peer_addresses",
-                &AddrsJson(Some(&self.ipfs_peer_addresses)),
-            )?;
-        }
-
-        out.serialize_field("status", &self.status)?;
-        out.serialize_field("timestamp", &self.timestamp)?;
-        out.serialize_field("error", &self.error)?;
-        out.serialize_field("attempt_count", &self.attempt_count)?;
-        out.serialize_field("priority_pin", &self.priority_pin)?;
-        if let Some(retained) = &self.retained {
-            out.serialize_field("retained", retained)?;
-        }
-        out.end()
-    }
-}
-
-#[derive(Deserialize)]
-struct PinInfoShortJson {
-    #[serde(default, deserialize_with = "or_default")]
-    peername: String,
-    #[serde(default, with = "as_text")]
-    ipfs_peer_id: Option<PeerId>,
-    #[serde(default, with = "as_text")]
-    ipfs_peer_addresses: Option<Vec<Multiaddr>>,
-    #[serde(default, deserialize_with = "or_default")]
-    status: TrackerStatus,
-    #[serde(default, deserialize_with = "or_default")]
-    timestamp: Time,
-    #[serde(default, deserialize_with = "or_default")]
-    error: String,
-    #[serde(default, deserialize_with = "or_default")]
-    attempt_count: u64,
-    #[serde(default, deserialize_with = "or_default")]
-    priority_pin: bool,
-    #[serde(default)]
-    retained: Option<Box<Retention>>,
-}
-
-impl<'de> Deserialize<'de> for PinInfoShort {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let json = PinInfoShortJson::deserialize(deserializer)?;
-        Ok(Self {
-            peername: json.peername,
-            ipfs_peer_id: json.ipfs_peer_id,
-            ipfs_peer_addresses: json.ipfs_peer_addresses.unwrap_or_default(),
-            status: json.status,
-            timestamp: json.timestamp,
-            error: json.error,
-            attempt_count: json.attempt_count,
-            priority_pin: json.priority_pin,
-            retained: json.retained,
-        })
     }
 }
 
