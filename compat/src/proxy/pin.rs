@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use cluster_api::{ClusterApi, Error, Items, PinRequest, Requester};
 use cluster_http::conn::Request;
-use cluster_http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
+use cluster_http::respond::{BodyError, Response};
 use cluster_types::go::json;
 use cluster_types::go::query::Query;
 use cluster_types::rpc::NOT_PINNED;
@@ -15,14 +15,13 @@ use cluster_types::sort::{self, Sorted, Sorter};
 use cluster_types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
 use futures::{StreamExt, TryStreamExt as _, future, stream};
 use http::StatusCode;
-use http::header::HeaderMap;
 use http_body::Frame;
 use serde::Serialize;
 use tracing::warn;
 
 use super::dispatch::Context;
 use super::holders::resolve;
-use super::lines::streamed;
+use super::lines::{listing, streamed};
 use super::provide::Provide;
 use super::{args, claims, error, ok, options, path, pin_ls_status};
 
@@ -294,7 +293,9 @@ pub(super) async fn ls(context: &Context, query: &Query) -> Response {
     if args.is_empty() {
         let pins = api.allocations(PinTypes::ALL);
         return if filter.streams {
-            stream_all(pins, filter)
+            listing(pins, move |pin| {
+                filter.matches(&pin).then(|| filter.line(&pin))
+            })
         } else {
             list_all(pins, filter).await
         };
@@ -472,32 +473,6 @@ fn stream_document(sorted: Sorted) -> Response {
         .chain(members)
         .chain(stream::iter([Ok(b"}}".to_vec())]));
     streamed(pieces.map(|piece| piece.map(|text| Frame::data(Bytes::from(text)))))
-}
-
-fn stream_all(pins: Items<Pin>, filter: Filter) -> Response {
-    let mut lines = Lines::default();
-    let mut trailers = HeaderMap::new();
-
-    // The final `None` marks the end of the pins, where the collected errors are sent as trailers.
-    let frames = pins
-        .map(Some)
-        .chain(stream::once(async { None }))
-        .filter_map(move |pin| {
-            let frame = match pin {
-                Some(Ok(pin)) if filter.matches(&pin) => {
-                    Some(Frame::data(lines.line(&filter.line(&pin))))
-                }
-                Some(Ok(_)) => None,
-                Some(Err(e)) => {
-                    trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
-                    None
-                }
-                None if trailers.is_empty() => None,
-                None => Some(Frame::trailers(std::mem::take(&mut trailers))),
-            };
-            futures::future::ready(frame.map(Ok::<Frame<Bytes>, BodyError>))
-        });
-    streamed(frames)
 }
 
 #[cfg(test)]

@@ -7,16 +7,14 @@
 use std::sync::Arc;
 
 use cluster_api::{self as api, ClusterApi};
-use cluster_http::respond::{self, Lines, Response, X_STREAM_ERROR};
+use cluster_http::respond::Response;
 use cluster_types::go::json;
 use cluster_types::go::query::Query;
 use cluster_types::{Cid, GlobalPinInfo, Purpose, ReplicaCount, Threshold, TrackerStatus};
 use futures::{StreamExt, TryStreamExt, stream};
-use http::header::HeaderMap;
-use http_body::Frame;
 use serde::Serialize;
 
-use super::lines::streamed;
+use super::lines::listing;
 use super::options;
 
 /// The query option with which a client asks `pin/ls` to include each pin's cluster status.
@@ -112,24 +110,5 @@ pub(super) fn all(api: Arc<dyn ClusterApi>, is_direct: bool) -> Response {
         .map_ok(move |info| count(Arc::clone(&api), info))
         .try_buffered(MAX_CONCURRENT);
 
-    let mut lines = Lines::default();
-    let mut trailers = HeaderMap::new();
-    let frames = pins
-        .map(Some)
-        .chain(stream::once(async { None }))
-        .filter_map(move |item| {
-            let frame = match item {
-                Some(Ok(count)) => {
-                    count.map(|count| Frame::data(lines.line(&Line::new(&count, "recursive"))))
-                }
-                Some(Err(e)) => {
-                    trailers.append(X_STREAM_ERROR, respond::header_safe(&e.message));
-                    None
-                }
-                None if trailers.is_empty() => None,
-                None => Some(Frame::trailers(std::mem::take(&mut trailers))),
-            };
-            futures::future::ready(frame.map(Ok))
-        });
-    streamed(frames)
+    listing(pins.boxed(), |count| Some(Line::new(&count?, "recursive")))
 }
