@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 
-pub use cluster_types::go::query::escape_path;
+pub use cluster_types::go::query::{escape_path, lossy};
 use http::{Method, StatusCode, Uri};
 use percent_encoding::percent_decode;
 
@@ -190,16 +190,6 @@ impl<T> Compiled<T> {
         }
         Some(params)
     }
-}
-
-/// Decodes UTF-8, replacing each invalid byte by U+FFFD.
-pub fn lossy(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().map(|_| '\u{fffd}'));
-    }
-    text
 }
 
 /// Returns the percent-decoded path of a URI.

@@ -4,6 +4,8 @@
 //! the paths below it, and it ends when a part outside it arrives. The rules are those of the
 //! multipart reader that Kubo uses. Go: boxo `files/multipartfile.go`.
 
+pub(super) use cluster_types::go::query::lossy as text;
+
 use super::{Error, MAX_DEPTH};
 
 /// The stack of open directories, outermost first.
@@ -158,17 +160,6 @@ pub(super) fn join<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
         path.extend_from_slice(name);
     }
     path
-}
-
-/// Converts bytes to a string like Go's JSON encoder, with one replacement character per invalid
-/// UTF-8 byte.
-pub(super) fn text(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
-    }
-    text
 }
 
 #[cfg(test)]
