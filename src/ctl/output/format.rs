@@ -110,7 +110,7 @@ impl<T: Text> Text for Option<T> {
     }
 }
 
-fn sorted(addresses: Option<&Vec<Multiaddr>>) -> Vec<String> {
+pub(super) fn sorted(addresses: Option<&Vec<Multiaddr>>) -> Vec<String> {
     let mut texts: Vec<String> = addresses
         .into_iter()
         .flatten()
@@ -207,15 +207,6 @@ impl Text for GlobalPinInfo {
     }
 }
 
-/// Formats a time as `2006-01-02 15:04:05`, in its own time zone.
-pub(crate) fn date_and_time(time: Time) -> String {
-    let text = time.to_string();
-    match (text.get(..10), text.get(11..19)) {
-        (Some(date), Some(time)) => format!("{date} {time}"),
-        _ => text,
-    }
-}
-
 impl Text for Pin {
     fn text(&self, _: Time, out: &mut Lines) {
         let direct = if self.options.mode == PinMode::Direct {
@@ -269,11 +260,11 @@ impl Text for Pin {
 
         let expires = match self.options.expire_at {
             never if never.is_zero() => "∞".into(),
-            time => date_and_time(time),
+            time => view::date(time),
         };
         let added = match self.timestamp {
             unknown if unknown.is_zero() => "unknown".into(),
-            time => date_and_time(time),
+            time => view::date(time),
         };
         put_line!(out, " | Exp: {expires} | Added: {added}");
     }

@@ -130,23 +130,18 @@ const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 impl<'a> Output<'a> {
     /// Creates an output that writes text, or JSON if `is_json` is set.
     pub fn new(is_json: bool, writer: &'a mut dyn Write) -> Self {
-        Self {
-            is_json,
-            to: Destination::Bytes(writer),
-            n_items: 0,
-            has_names: false,
-            bar: None,
-            terminal: None,
-            is_silent: false,
-            is_own: false,
-        }
+        Self::with_destination(is_json, Destination::Bytes(writer))
     }
 
     /// Creates an output that passes items to a sink, such as the shell's pipeline.
     pub fn to(sink: &'a mut dyn Sink) -> Self {
+        Self::with_destination(false, Destination::Sink(sink))
+    }
+
+    fn with_destination(is_json: bool, to: Destination<'a>) -> Self {
         Self {
-            is_json: false,
-            to: Destination::Sink(sink),
+            is_json,
+            to,
             n_items: 0,
             has_names: false,
             bar: None,

@@ -9,6 +9,7 @@ use cluster_types::{
     PinMode, PinType, RaftHealth, RaftMember, TrackerStatus, parse_peer_id,
 };
 
+use super::format::sorted;
 use crate::answer::{Cell, Rows};
 
 fn addresses(
@@ -16,14 +17,7 @@ fn addresses(
     name: &'static str,
     list: Option<&Vec<Multiaddr>>,
 ) {
-    let mut texts: Vec<String> = list
-        .into_iter()
-        .flatten()
-        .map(Multiaddr::to_string)
-        .collect();
-    texts.sort();
-
-    for (n, text) in texts.into_iter().enumerate() {
+    for (n, text) in sorted(list).into_iter().enumerate() {
         fields.push((if n == 0 { name } else { " " }, Cell::text(text)));
     }
 }

@@ -16,7 +16,7 @@ use super::file_info::all_names;
 use crate::answer::{Cell, Rows, essence};
 use crate::lookup::names::{MAX_CANDIDATES, ambiguous};
 use crate::lookup::{labels, ownership, spellings};
-use crate::output::format::{Lines, Text, date_and_time, put, put_line};
+use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
 
@@ -423,7 +423,7 @@ fn describe(content: ContentState) -> (&'static str, &'static str) {
 impl Text for RemovedPin {
     fn text(&self, _: Time, out: &mut Lines) {
         let names = all_names(&self.pin, self.file.as_ref()).join(", ");
-        let removed_at = date_and_time(self.removed_at);
+        let removed_at = crate::render::view::date(self.removed_at);
         put!(out, "{} | {names} | Removed: {removed_at}", self.pin.cid);
         if self.content == Some(ContentState::Missing) {
             out.push(" | Content: missing");
