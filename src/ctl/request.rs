@@ -86,6 +86,14 @@ impl Request<'_> {
     }
 }
 
+/// Returns the minimum and the maximum replication factor that the flags ask for.
+pub(crate) fn factors(flags: &Values) -> (i64, i64) {
+    match flags.int("replication") {
+        0 => (flags.int("replication-min"), flags.int("replication-max")),
+        both => (both, both),
+    }
+}
+
 /// Parses the `key=value` pairs of the `--metadata` flag.
 pub(crate) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let split = |pair: &String| {

@@ -51,7 +51,7 @@ use super::cluster::tokens;
 use super::lookup::peer_names;
 use super::output::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
-use super::request::Request;
+use super::request::{Request, factors};
 
 /// Exit code if pins did not arrive. `audit` uses the same code for missing replicas.
 const INCOMPLETE: u8 = 4;
@@ -353,10 +353,7 @@ fn new_pin_options(request: &Request<'_>) -> Result<PinOptions, Failure> {
         user_allocations,
         ..PinOptions::default()
     };
-    let (min, max) = match flags.int("replication") {
-        0 => (flags.int("replication-min"), flags.int("replication-max")),
-        both => (both, both),
-    };
+    let (min, max) = factors(flags);
 
     options.set_factors((min, max));
     // The peer supplies a factor of 0, so only it can check such a pair.

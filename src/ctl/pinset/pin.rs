@@ -13,7 +13,7 @@ use super::{private, query};
 use crate::lookup::names::refuse_shared;
 use crate::lookup::peer_names;
 use crate::output::{Failure, Output};
-use crate::request::{Request, cid, metadata};
+use crate::request::{Request, cid, factors, metadata};
 
 /// Delay before the first status request after a write, and the polling interval of `--wait`. Go:
 /// `main.go:42`.
@@ -22,10 +22,7 @@ pub(crate) const POLL_INTERVAL: StdDuration = StdDuration::from_secs(1);
 /// Runs the `pin add` command.
 pub(crate) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
-    let (min, max) = match flags.int("replication") {
-        0 => (flags.int("replication-min"), flags.int("replication-max")),
-        both => (both, both),
-    };
+    let (min, max) = factors(flags);
     let user_allocations = peer_names::ids(flags.string("allocations"))?;
 
     let options = PinOptions {

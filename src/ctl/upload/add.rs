@@ -24,7 +24,7 @@ use crate::output::format::{Lines, Text};
 use crate::output::{Failure, Output};
 use crate::pinset::pin::{POLL_INTERVAL, expire_at};
 use crate::pinset::{pin, wait};
-use crate::request::{Request, metadata};
+use crate::request::{Request, factors, metadata};
 
 /// Default value of the `--hash` flag.
 const DEFAULT_HASH: &str = "sha2-256";
@@ -262,14 +262,6 @@ fn check_conflicts(flags: &Values) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-/// Returns the minimum and the maximum replication factor.
-fn factors(flags: &Values) -> (i64, i64) {
-    match flags.int("replication") {
-        0 => (flags.int("replication-min"), flags.int("replication-max")),
-        both => (both, both),
-    }
 }
 
 fn shows_progress(flags: &Values, output: &Output<'_>) -> bool {
