@@ -29,6 +29,18 @@ use crate::render::table::{Table, wrap};
 use crate::render::view::{View, excerpt, relative};
 use crate::request::{Request, cid};
 
+/// The columns of the table of peers. The last one is shown only if a peer has an error.
+static PEER_COLUMNS: [&str; 8] = [
+    "peer",
+    "should",
+    "state",
+    "since",
+    "tries",
+    "next try",
+    "last seen",
+    "error",
+];
+
 /// Width of the label column of the report.
 const LABEL_WIDTH: usize = 10;
 
@@ -378,27 +390,10 @@ fn peers(why: &Why, with_errors: bool) -> Rows {
         row
     });
 
-    let columns: &[&str] = if with_errors {
-        &[
-            "peer",
-            "should",
-            "state",
-            "since",
-            "tries",
-            "next try",
-            "last seen",
-            "error",
-        ]
+    let columns = if with_errors {
+        &PEER_COLUMNS[..]
     } else {
-        &[
-            "peer",
-            "should",
-            "state",
-            "since",
-            "tries",
-            "next try",
-            "last seen",
-        ]
+        &PEER_COLUMNS[..PEER_COLUMNS.len() - 1]
     };
     Rows::new(columns, rows.collect())
 }
