@@ -415,11 +415,7 @@ impl App {
             Stop::Usage(reason) => format!("{prefix} {reason}\n\n{help}"),
         };
 
-        Done {
-            stdout,
-            code: 1,
-            ..Done::default()
-        }
+        usage_error(stdout)
     }
 
     fn page(&self, page: &Page<'_>) -> String {
@@ -435,6 +431,15 @@ impl App {
 pub fn printed(stdout: String) -> Done {
     Done {
         stdout,
+        ..Done::default()
+    }
+}
+
+/// Returns a result that prints `stdout` and exits with code 1.
+pub fn usage_error(stdout: String) -> Done {
+    Done {
+        stdout,
+        code: 1,
         ..Done::default()
     }
 }

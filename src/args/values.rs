@@ -152,13 +152,7 @@ impl Values {
 
     /// Overrides the value of a string flag.
     pub fn put(&mut self, name: &'static str, text: String) {
-        self.values.insert(
-            name,
-            FlagValue {
-                value: Value::String(text),
-                is_set: true,
-            },
-        );
+        self.store(name, Value::String(text));
     }
 
     /// Forgets the value of a flag, and that it was given.
@@ -169,13 +163,12 @@ impl Values {
 
     /// Overrides the value of a boolean flag.
     pub fn put_bool(&mut self, name: &'static str, value: bool) {
-        self.values.insert(
-            name,
-            FlagValue {
-                value: Value::Bool(value),
-                is_set: true,
-            },
-        );
+        self.store(name, Value::Bool(value));
+    }
+
+    fn store(&mut self, name: &'static str, value: Value) {
+        let is_set = true;
+        self.values.insert(name, FlagValue { value, is_set });
     }
 
     /// Parses `text` and stores it as the value of `flag`. `typed` is the flag's name as the user
@@ -204,13 +197,7 @@ impl Values {
             }
         };
 
-        self.values.insert(
-            flag.name(),
-            FlagValue {
-                value,
-                is_set: true,
-            },
-        );
+        self.store(flag.name(), value);
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ use super::pages::{self, Page};
 use crate::cli::service::VERSION;
 use crate::cli::table::{
     App, Command, Done, Flag, Stop, Values, apply_env, no_topic, parse_flags, printed, refused,
+    usage_error,
 };
 use crate::cli::{complete, man};
 
@@ -195,21 +196,12 @@ fn stopped(stop: Stop, page: &Page<'_>) -> Done {
     match stop {
         Stop::Help => printed(pages::page(page)),
         Stop::Empty(reason) => refused(&reason),
-        Stop::Value { reason, advice } => Done {
-            stdout: format!("Incorrect Usage: {reason}\n{advice}.\n"),
-            code: 1,
-            ..Done::default()
-        },
+        Stop::Value { reason, advice } => {
+            usage_error(format!("Incorrect Usage: {reason}\n{advice}.\n"))
+        }
         Stop::Usage(reason) | Stop::TwoForms(reason) => {
-            let stdout = format!(
-                "Incorrect Usage: {reason}\n\n{}",
-                pages::after_usage_error(page)
-            );
-            Done {
-                stdout,
-                code: 1,
-                ..Done::default()
-            }
+            let help = pages::after_usage_error(page);
+            usage_error(format!("Incorrect Usage: {reason}\n\n{help}"))
         }
     }
 }
