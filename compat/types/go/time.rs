@@ -313,7 +313,7 @@ impl fmt::Write for TimeText {
 }
 
 /// Converts days since 1970-01-01 to a year, month and day.
-fn civil_from_days(days: i64) -> (i64, u32, u32) {
+pub fn civil_from_days(days: i64) -> (i64, u32, u32) {
     // The calculation uses 400-year eras whose years start on 1 March, so that a leap day is the
     // last day of its year.
     let days = days + 719_468;

@@ -18,7 +18,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 
-use cluster_types::go::time::Time;
+use cluster_types::go::time::{Time, civil_from_days};
 use cluster_types::text::{is_control, multiline, one_line};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -613,24 +613,8 @@ fn caller(file: &str, line: u32) -> String {
 fn iso8601(time: Time) -> String {
     let offset = i64::from(time.offset_secs());
     let local = time.unix().saturating_add(offset);
-    let days = local.div_euclid(86_400);
+    let (year, month, day) = civil_from_days(local.div_euclid(86_400));
     let second = local.rem_euclid(86_400);
-
-    // Convert the day count to a calendar date, using 400-year eras that start on 1 March.
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 {
-        shifted_month + 3
-    } else {
-        shifted_month - 9
-    };
-    let year = era * 400 + year_of_era + i64::from(month <= 2);
 
     let zone = if offset == 0 {
         Cow::Borrowed("Z")
