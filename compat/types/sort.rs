@@ -145,7 +145,7 @@ impl Sorter {
 
 /// Creates an unlinked temporary file, which the operating system removes even if the process
 /// crashes.
-fn create_unlinked_file(dir: &Path) -> io::Result<File> {
+pub fn create_unlinked_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("sort-{:016x}", rand::random::<u64>()));
 
     let file = File::options()

@@ -8,7 +8,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+
+use cluster_types::sort::create_unlinked_file;
 
 use super::sweep::{Key, position};
 
@@ -71,7 +72,7 @@ impl Sorted {
             if buffer.len() >= BUFFER_BYTES {
                 let file = match &mut file {
                     Some(file) => file,
-                    none => none.insert(temporary_file(dir)?),
+                    none => none.insert(create_unlinked_file(dir)?),
                 };
                 file.write_all_at(buffer, offset)?;
                 spilled.push((offset, buffer.len()));
@@ -123,24 +124,6 @@ impl Sorted {
         keys.dedup();
         Ok(keys)
     }
-}
-
-/// Creates a file without a name, which disappears when it is closed.
-fn temporary_file(dir: &Path) -> io::Result<File> {
-    static N_CREATED: AtomicU64 = AtomicU64::new(0);
-    let path = dir.join(format!(
-        "provide-{}.tmp",
-        N_CREATED.fetch_add(1, Ordering::Relaxed)
-    ));
-
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(&path)?;
-    std::fs::remove_file(path)?;
-    Ok(file)
 }
 
 #[cfg(test)]
