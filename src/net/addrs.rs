@@ -158,7 +158,7 @@ pub(super) fn by_frequency<T: Ord>(items: impl Iterator<Item = T>) -> impl Itera
 }
 
 /// Splits an address that ends in `/p2p/<id>` into the peer id and the transport address.
-pub(super) fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
+pub fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
     let mut addr = addr.clone();
     match addr.pop() {
         Some(Protocol::P2p(peer)) => Some((peer, addr)),
@@ -228,7 +228,7 @@ pub(super) fn is_plain_socket(addr: &Multiaddr) -> bool {
 }
 
 /// Whether the address goes through a circuit relay.
-pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
+pub fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::P2pCircuit))
 }
 

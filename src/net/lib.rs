@@ -87,7 +87,8 @@ use tracing::{error, warn};
 pub use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 pub use self::addrs::{
-    announced, guessed_addresses, has_public_name, is_dialable, is_public, most_useful,
+    announced, guessed_addresses, has_public_name, is_dialable, is_public, is_relayed, most_useful,
+    split_peer,
 };
 pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;

@@ -7,8 +7,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_types::backoff::Policy;
 use cluster_types::{Multiaddr, PeerId};
-use libp2p::multiaddr::Protocol;
-use net::Contact;
+use net::{Contact, split_peer};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
@@ -110,15 +109,6 @@ async fn stay_connected(swarm: Swarm, contact: Contact) {
         }
 
         tokio::time::sleep(CHECK_EVERY).await;
-    }
-}
-
-/// Splits an address into the peer ID at its end and the rest, which may be empty.
-pub(crate) fn split_peer(addr: &Multiaddr) -> Option<(PeerId, Multiaddr)> {
-    let mut transport = addr.clone();
-    match transport.pop() {
-        Some(Protocol::P2p(peer)) => Some((peer, transport)),
-        _ => None,
     }
 }
 

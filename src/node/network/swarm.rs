@@ -225,7 +225,7 @@ impl Swarm {
         for (peer, _) in old
             .iter()
             .filter(|addr| !new.contains(addr))
-            .filter_map(super::peering::split_peer)
+            .filter_map(net::split_peer)
         {
             self.network.forget(&peer);
         }

@@ -10,14 +10,14 @@ use cluster_config::Embedded;
 use cluster_types::rpc::Failure;
 use cluster_types::{Multiaddr, PeerId, parse_multiaddr};
 use futures::stream;
-use net::Contact;
+use net::{Contact, split_peer};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::swarm::peer_id;
 use crate::error::Error;
 use crate::network::peer_lists::Lists;
-use crate::network::peering::{contacts, split_peer};
+use crate::network::peering::contacts;
 use crate::{Core, blocking};
 
 /// A peer and its addresses in the JSON form of libp2p's `peer.AddrInfo`.

@@ -22,14 +22,9 @@ pub(crate) fn may_be_public(addr: &Multiaddr) -> bool {
     net::has_public_name(addr) || has_public_ip(addr)
 }
 
-/// Whether an address leads through a circuit relay.
-pub(super) fn is_relayed(addr: &Multiaddr) -> bool {
-    addr.iter().any(|part| part == Protocol::P2pCircuit)
-}
-
 /// Whether an address may be public and leads directly to its peer.
 pub(super) fn is_direct_and_public(addr: &Multiaddr) -> bool {
-    may_be_public(addr) && !is_relayed(addr)
+    may_be_public(addr) && !net::is_relayed(addr)
 }
 
 #[cfg(test)]

@@ -4,10 +4,9 @@
 use std::collections::HashSet;
 
 use cluster_types::{Multiaddr, PeerId};
-use net::{Connection, Contact};
+use net::{Connection, Contact, is_relayed, split_peer};
 
-use super::super::peering::split_peer;
-use super::addresses::{has_public_ip, is_direct_and_public, is_relayed, may_be_public};
+use super::addresses::{has_public_ip, is_direct_and_public, may_be_public};
 use super::status::DhtState;
 
 /// Protocol ID of the public DHT. Only its servers announce it.
