@@ -166,6 +166,17 @@ pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), 
     }
 }
 
+/// Returns the links of a block up to the first decoding error. If the block matches its CID,
+/// nobody can follow its further links either.
+pub fn readable_links(cid: &Cid, block: &[u8]) -> Vec<Cid> {
+    let mut links = Vec::new();
+    let _ = each_link(cid, block, &mut |link| {
+        links.push(link.cid);
+        Ok(())
+    });
+    links
+}
+
 /// Returns whether a block has a link. It reads no further than the first one, and a block that
 /// cannot be decoded counts as having one.
 pub fn has_links(cid: &Cid, block: &[u8]) -> bool {

@@ -1,19 +1,9 @@
-//! Extracts links and sizes from blocks that the importer did not create.
+//! Extracts numbered links and sizes from blocks that the importer did not create.
 
 use cluster_types::{Block, Cid};
 
 use crate::unixfs::{Kind, UnixFs};
 use crate::{DAG_PB, Error, Value, cbor, pb};
-
-/// Returns the links of a block, stopping at the first decoding error.
-pub(super) fn links(block: &Block) -> Vec<Cid> {
-    let mut links = Vec::new();
-    let _ = crate::each_link(&block.cid, &block.data, &mut |link| {
-        links.push(link.cid);
-        Ok(())
-    });
-    links
-}
 
 /// Returns the size of the UnixFS file rooted at `block`, or 0 if the block is not a file root.
 pub(super) fn file_size(block: &Block) -> u64 {

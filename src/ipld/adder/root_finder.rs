@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use cluster_types::{Block, Cid};
 
-use super::{decode, shard_links};
+use super::shard_links;
 use crate::DAG_CBOR;
 
 /// Maximum number of root candidates that are tracked. Imports send children first, so there are
@@ -41,7 +41,7 @@ impl RootFinder {
         }
 
         let is_index = index.is_some();
-        for link in index.unwrap_or_else(|| decode::links(block)) {
+        for link in index.unwrap_or_else(|| crate::readable_links(&block.cid, &block.data)) {
             // The content blocks of a shard arrive before the index node that links to them. So of
             // an index node's links, only those to other index nodes can arrive later.
             let may_arrive_later = !is_index || link.codec() == DAG_CBOR;

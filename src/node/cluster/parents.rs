@@ -159,17 +159,6 @@ impl Table {
     }
 }
 
-/// Returns the links of a verified block. If it cannot be decoded, nobody can follow its further
-/// links either.
-pub(super) fn links(cid: &Cid, block: &[u8]) -> Vec<Cid> {
-    let mut links = Vec::new();
-    let _ = ipld::each_link(cid, block, &mut |link| {
-        links.push(link.cid);
-        Ok(())
-    });
-    links
-}
-
 /// The index, and the means to wait until it is current.
 #[derive(Default)]
 pub(super) struct ParentIndex {

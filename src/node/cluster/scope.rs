@@ -10,7 +10,6 @@ use bytes::Bytes;
 use cluster_types::Cid;
 use ipld::inline_block;
 
-use super::parents::links;
 use super::{Content, Ownership};
 use crate::content::source::compute;
 use crate::error::Error;
@@ -73,7 +72,7 @@ impl Scope {
         let content = self.content.clone();
         let block = block.clone();
         compute(block.len(), move || {
-            content.confirm(pin, &links(&cid, &block));
+            content.confirm(pin, &ipld::readable_links(&cid, &block));
             Ok(())
         })
         .await
