@@ -474,15 +474,15 @@ impl Shared {
             "tracker journal",
             Arc::clone(&self.outbox).run(tasks.token()),
         );
-        tasks.spawn("tracker verify", scrub::run(shared(), pace, tasks.token()));
+        tasks.spawn_until_stopped("tracker verify", scrub::run(shared(), pace));
         tasks.spawn_until_stopped("tracker healing", healing::run(shared(), pace));
         tasks.spawn_until_stopped("tracker roots", healing::check_roots(shared()));
         tasks.spawn_until_stopped("tracker block loss", block_loss::run(shared()));
         tasks.spawn_until_stopped("tracker recent pins", suspects::run(shared()));
         tasks.spawn_until_stopped("tracker restarts", suspects::watch_restarts(shared()));
-        tasks.spawn("tracker audit", reconcile::run(shared(), tasks.token()));
-        tasks.spawn("tracker remotes", remotes::run(shared(), tasks.token()));
-        tasks.spawn("tracker waiting", spill::run(shared(), tasks.token()));
+        tasks.spawn_until_stopped("tracker audit", reconcile::run(shared()));
+        tasks.spawn_until_stopped("tracker remotes", remotes::run(shared()));
+        tasks.spawn_until_stopped("tracker waiting", spill::run(shared()));
         tasks.spawn_until_stopped("tracker reconfirm", reconfirm::run(shared()));
         tasks.spawn_until_stopped("tracker aborted pins", aborted::run(shared()));
         tasks.spawn_until_stopped("tracker daemon watch", daemon_watch::run(shared()));

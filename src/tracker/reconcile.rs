@@ -13,7 +13,6 @@ use futures::StreamExt as _;
 use state::Cursor;
 use store::{Table, kv};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::{Error, Shared, Tracker, scrub};
@@ -49,26 +48,22 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Key of the reconciliation cursor in [`Table::Meta`].
 pub(super) const CURSOR_KEY: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
 
-/// Checks the pinset for pins that the daemon has lost whenever that is requested, until `stop` is
-/// cancelled.
-pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
-    let rounds = async {
-        loop {
-            shared.reconcile_requested.notified().await;
-            let compared = match shared.pinset.len() {
-                Ok(..=MAX_BACKGROUND_LISTING_PINS) => compare_with_listing(&shared).await,
-                _ => round(&shared).await,
-            };
-            if let Err(cause) = compared {
-                warn!(
-                    target: "pintracker",
-                    routine = true,
-                    "comparing the daemon's pins with the pinset: {cause}; it goes on later"
-                );
-            }
+/// Checks the pinset for pins that the daemon has lost whenever that is requested.
+pub(super) async fn run(shared: Arc<Shared>) {
+    loop {
+        shared.reconcile_requested.notified().await;
+        let compared = match shared.pinset.len() {
+            Ok(..=MAX_BACKGROUND_LISTING_PINS) => compare_with_listing(&shared).await,
+            _ => round(&shared).await,
+        };
+        if let Err(cause) = compared {
+            warn!(
+                target: "pintracker",
+                routine = true,
+                "comparing the daemon's pins with the pinset: {cause}; it goes on later"
+            );
         }
-    };
-    stop.run_until_cancelled(rounds).await;
+    }
 }
 
 /// Reconciles the whole pinset with one listing of the daemon's pins.

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use cluster_types::Cid;
 use futures::StreamExt as _;
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
 use super::Shared;
@@ -30,18 +29,11 @@ const ROWS_PER_PAGE: usize = 8192;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Processes pins that are allocated to other peers and were left on disk because the operation
-/// table was full. Runs until `stop` is cancelled.
-pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
+/// table was full.
+pub(super) async fn run(shared: Arc<Shared>) {
     loop {
-        let spilled = shared.remotes_spilled.notified();
-        if stop.run_until_cancelled(spilled).await.is_none() {
-            return;
-        }
-
-        let work = shared.drain_remotes();
-        if stop.run_until_cancelled(work).await.is_none() {
-            return;
-        }
+        shared.remotes_spilled.notified().await;
+        shared.drain_remotes().await;
     }
 }
 

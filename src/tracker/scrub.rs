@@ -13,7 +13,6 @@ use kubo::Verified;
 use state::Cursor;
 use store::{Table, kv};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 use wire::key;
 
@@ -105,12 +104,12 @@ impl Round {
     }
 }
 
-/// Scrubs the pinset at the given pace until `stop` is cancelled.
-pub(super) async fn run(shared: Arc<Shared>, pace: Pace, stop: CancellationToken) {
+/// Scrubs the pinset at the given pace.
+pub(super) async fn run(shared: Arc<Shared>, pace: Pace) {
     if pace.interval.is_zero() || pace.budget.is_zero() {
         return;
     }
-    stop.run_until_cancelled(rounds(&shared, pace)).await;
+    rounds(&shared, pace).await;
 }
 
 async fn rounds(shared: &Arc<Shared>, pace: Pace) {

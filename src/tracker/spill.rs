@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::{Cid, Pin};
-use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::{Shared, Tracker};
@@ -53,19 +52,11 @@ pub(super) fn n_pins_in(memory_bytes: u64) -> usize {
     }
 }
 
-/// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available, until
-/// `stop` is cancelled.
-pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
+/// Loads waiting pins from the on-disk outbox into the queues as capacity becomes available.
+pub(super) async fn run(shared: Arc<Shared>) {
     loop {
-        let spilled = shared.pins_spilled.notified();
-        if stop.run_until_cancelled(spilled).await.is_none() {
-            return;
-        }
-
-        let work = shared.reload_pins();
-        if stop.run_until_cancelled(work).await.is_none() {
-            return;
-        }
+        shared.pins_spilled.notified().await;
+        shared.reload_pins().await;
     }
 }
 

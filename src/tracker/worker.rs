@@ -64,9 +64,8 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
     }
 
     let retrying = Arc::clone(shared);
-    let stop = tasks.token();
-    tasks.spawn("tracker retries", async move {
-        stop.run_until_cancelled(retrying.retry_when_due()).await;
+    tasks.spawn_until_stopped("tracker retries", async move {
+        retrying.retry_when_due().await;
     });
 }
 

@@ -57,9 +57,8 @@ impl TempPinReleaser {
     /// content the IPFS daemon has pinned, and at startup those left behind by a crash.
     pub(crate) fn spawn_releases(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        let stop = self.tasks.token();
-        self.tasks.spawn("keepers", async move {
-            stop.run_until_cancelled(this.release_due()).await;
+        self.tasks.spawn_until_stopped("keepers", async move {
+            this.release_due().await;
         });
     }
 
