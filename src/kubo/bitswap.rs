@@ -48,8 +48,7 @@ impl Client {
     /// Returns the state of the daemon's downloads. CIDs that this peer cannot represent are left
     /// out.
     pub async fn downloads(&self) -> Result<Downloads, Error> {
-        let daemon = &self.inner.daemon;
-        let body = daemon.call("bitswap/stat", self.request_limit()).await?;
+        let body = self.request("bitswap/stat").await?;
         let reply: StatReply<'_> = json::document(&body)?;
 
         let wanted = reply.wantlist.iter();
@@ -70,7 +69,7 @@ impl Client {
             format!("stats/bw?peer={other}")
         };
 
-        let body = self.inner.daemon.call(&path, self.request_limit()).await?;
+        let body = self.request(&path).await?;
         let reply: BandwidthReply<'_> = json::document(&body)?;
         Ok(Traffic {
             n_bytes_received: reply.total_in,

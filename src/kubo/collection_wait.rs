@@ -102,7 +102,7 @@ impl Client {
         let block = empty_block(Code::Sha2_256);
         let path = format!("block/stat?arg={block}&offline=true");
         loop {
-            match self.inner.daemon.call(&path, self.request_limit()).await {
+            match self.request(&path).await {
                 Ok(_) | Err(Error::Daemon { .. } | Error::Refused { .. }) => {}
                 Err(cause) => return cause,
             }

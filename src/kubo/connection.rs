@@ -13,7 +13,6 @@ use tracing::debug;
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::{Client, ConnectionFault, Error, Route};
 
 /// Time after which the daemon gives up a dial. It is go-libp2p's timeout for one address.
@@ -86,7 +85,7 @@ impl Client {
         addresses: &[Multiaddr],
     ) -> Result<(), Error> {
         let path = format!("swarm/disconnect?arg=%2Fp2p%2F{daemon}");
-        self.inner.daemon.call(&path, self.request_limit()).await?;
+        self.request(&path).await?;
 
         self.dial(daemon, addresses).await;
         Ok(())
@@ -95,7 +94,7 @@ impl Client {
     /// Asks the daemon to fetch a block. It gives up after `timeout`.
     pub async fn fetch_block(&self, block: &Cid, timeout: Duration) -> Result<(), Error> {
         let path = format!("block/stat?arg={block}&timeout={}ms", timeout.as_millis());
-        self.inner.daemon.call(&path, self.request_limit()).await?;
+        self.request(&path).await?;
         Ok(())
     }
 
@@ -118,10 +117,7 @@ impl Client {
     /// Runs `ping`, and updates `state` with each line of the response.
     async fn read_ping(&self, daemon: &PeerId, state: &mut ConnectionState) -> Result<(), Error> {
         let path = format!("ping?arg={daemon}&count=1");
-        let api = &self.inner.daemon;
-        let mut reply = api
-            .post(&path, None, Outgoing::Empty, self.request_limit())
-            .await?;
+        let mut reply = self.open_reply(&path, self.request_limit()).await?;
         reply.limit = Limit::after(PING_TIMEOUT);
 
         let mut documents = Documents::default();
@@ -153,7 +149,7 @@ impl Client {
         let seconds = DIAL_TIMEOUT.as_secs();
         let dials = targets.into_iter().map(|target| async move {
             let path = format!("swarm/connect?arg={}&timeout={seconds}s", escape(&target));
-            self.inner.daemon.call(&path, self.request_limit()).await
+            self.request(&path).await
         });
 
         let mut errors = Vec::new();

@@ -61,11 +61,7 @@ impl Client {
             format!("dag/stat?arg={cid}&progress=false{offline}")
         };
 
-        let body = self
-            .inner
-            .daemon
-            .call(&command, self.request_limit())
-            .await?;
+        let body = self.request(&command).await?;
         let reply: StatReply<'_> = json::document(&body)?;
 
         let kind = FileKind::parse(&reply.kind.0).unwrap_or(FileKind::Other);

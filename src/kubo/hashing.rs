@@ -129,7 +129,7 @@ impl Client {
         }
 
         let path = format!("block/get?arg={cid}&offline=true");
-        self.inner.daemon.call(&path, self.request_limit()).await
+        self.request(&path).await
     }
 
     /// Lets the daemon decode an intact block, such as one whose codec comes from a plugin.

@@ -19,7 +19,6 @@ use super::Client;
 use super::frontier::CidBytes;
 use super::hashing::{Inspected, decode_cid, inspect};
 use super::reply::Reply;
-use super::upload::Outgoing;
 
 /// Limits of one request. Kubo loads all its blocks before it responds.
 const MAX_BATCH_BLOCKS: usize = 64;
@@ -79,8 +78,7 @@ impl Client {
             write!(path, "&arg={bytes_of_block}").ok()?;
         }
 
-        let daemon = &self.inner.daemon;
-        let request = daemon.post(&path, None, Outgoing::Empty, self.request_limit());
+        let request = self.open_reply(&path, self.request_limit());
         let mut reply = request.await.ok()?;
 
         let mut leaves = Vec::new();

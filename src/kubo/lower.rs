@@ -27,7 +27,6 @@ use tracing::warn;
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::{Client, Error, IpfsPinStatus};
 
 /// The daemon's pins are listed again after this multiple of the time that the last listing took,
@@ -245,11 +244,7 @@ impl Client {
         let mut hashes = HashSet::new();
         let mut documents = Documents::default();
         let limit = Limit::after(LISTING_TIMEOUT);
-        let mut reply = self
-            .inner
-            .daemon
-            .post("pin/verify?verbose=true", None, Outgoing::Empty, limit)
-            .await?;
+        let mut reply = self.open_reply("pin/verify?verbose=true", limit).await?;
 
         while let Some(chunk) = reply.chunk().await? {
             documents.feed(&chunk, |lines| {
@@ -338,10 +333,7 @@ impl Client {
         let go_cluster = &self.inner.go_cluster;
         if self.pin_ls_cid(&marker, -1).await? == IpfsPinStatus::Unpinned {
             *go_cluster.unmarked_at.lock() = Some(Instant::now());
-            self.inner
-                .daemon
-                .call(&format!("pin/add?arg={marker}"), self.request_limit())
-                .await?;
+            self.request(&format!("pin/add?arg={marker}")).await?;
             return Ok(false);
         }
 

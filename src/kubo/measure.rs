@@ -7,7 +7,6 @@ use ipld::read::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 
 use super::json::{self, Documents};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::{Client, Error};
 
 /// Maximum number of blocks that Kubo is asked for at a time. Each takes two round trips, and a pin
@@ -40,10 +39,7 @@ impl Client {
 
         let command = format!("dag/stat?arg={root}&progress=true");
         let stall_limit = || Limit::after(self.pin_timeout());
-        let daemon = &self.inner.daemon;
-        let mut reply = daemon
-            .post(&command, None, Outgoing::Empty, stall_limit())
-            .await?;
+        let mut reply = self.open_reply(&command, stall_limit()).await?;
 
         let mut documents = Documents::default();
         let mut size = DagSize {

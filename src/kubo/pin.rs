@@ -17,7 +17,6 @@ use tracing::{debug, info};
 use super::content::FetchedEntry;
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::{Cause, Client, Error, LocalContent};
 
 /// Maximum number of a pin's origins that the daemon is asked to connect to.
@@ -271,11 +270,7 @@ impl Client {
             ..stall
         };
 
-        let mut reply = self
-            .inner
-            .daemon
-            .post(path, None, Outgoing::Empty, first.limit(first.start))
-            .await?;
+        let mut reply = self.open_reply(path, first.limit(first.start)).await?;
 
         let mut documents = Documents::default();
         let mut highest = 0;

@@ -49,7 +49,7 @@ impl Client {
     /// Makes the daemon read one block from its storage.
     pub async fn probe_read(&self, cid: &Cid) -> Probed {
         let path = format!("block/stat?arg={cid}&offline=true");
-        let read = self.inner.daemon.call(&path, self.request_limit()).await;
+        let read = self.request(&path).await;
         match read {
             Ok(stat) if shows_empty_block(&stat) && has_bytes(cid) == Some(true) => Probed::Missing,
             Ok(_) => Probed::Passed,

@@ -10,7 +10,6 @@ use tracing::{error, warn};
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::{Client, Error};
 
 /// Kubo's final message after a garbage collection whose errors it has already listed line by line.
@@ -132,11 +131,7 @@ impl Client {
     /// Returns the current and the maximum size of the daemon's repository. On a full disk, they
     /// are the same.
     pub async fn repo_stat(&self) -> Result<IpfsRepoStat, Error> {
-        let body = self
-            .inner
-            .daemon
-            .call("repo/stat?size-only=true", self.request_limit())
-            .await?;
+        let body = self.request("repo/stat?size-only=true").await?;
 
         let reply: RepoStatReply<'_> =
             json::document(&body).inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))?;
@@ -179,11 +174,7 @@ impl Client {
     }
 
     async fn cumulative_size(&self, command: &str) -> Result<u64, Error> {
-        let body = self
-            .inner
-            .daemon
-            .call(command, self.request_limit())
-            .await?;
+        let body = self.request(command).await?;
         let reply: FileStatReply<'_> = json::document(&body)?;
         Ok(reply.size)
     }
@@ -201,7 +192,7 @@ impl Client {
         let path = "repo/gc?stream-errors=true";
         // A pin that waits for an unavailable block holds the GC lock, and must be asked to release
         // it.
-        let request = self.inner.daemon.post(path, None, Outgoing::Empty, limit);
+        let request = self.open_reply(path, limit);
         let mut reply = self.signal_contention(request, || false).await?;
         let _event = self.event_at_end();
 
@@ -247,10 +238,7 @@ impl Client {
 
     /// Returns the content of a block.
     pub async fn block_get(&self, cid: &Cid) -> Result<Bytes, Error> {
-        self.inner
-            .daemon
-            .call(&format!("block/get?arg={cid}"), self.request_limit())
-            .await
+        self.request(&format!("block/get?arg={cid}")).await
     }
 }
 

@@ -10,7 +10,6 @@ use tracing::warn;
 
 use super::json::{self, Documents, Text};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::verify::means_missing;
 use super::{Client, Error};
 
@@ -67,10 +66,7 @@ impl Client {
             Pass::Remove => "repo/verify?drop=true",
         };
         let idle_limit = || Limit::after(REPO_VERIFY_IDLE_TIMEOUT);
-        let daemon = &self.inner.daemon;
-        let mut reply = daemon
-            .post(path, None, Outgoing::Empty, idle_limit())
-            .await?;
+        let mut reply = self.open_reply(path, idle_limit()).await?;
 
         let mut documents = Documents::default();
         let mut n_blocks = 0;

@@ -33,11 +33,7 @@ impl Client {
         }
 
         let request = format!("resolve?arg={}", query_escape(&parsed.to_string()));
-        let body = self
-            .inner
-            .daemon
-            .call(&request, self.request_limit())
-            .await?;
+        let body = self.request(&request).await?;
         let reply: ResolveReply<'_> = json::document(&body).inspect_err(
             |cause| error!(target: "ipfshttp", "could not unmarshal response: {cause}"),
         )?;

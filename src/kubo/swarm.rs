@@ -45,7 +45,7 @@ pub enum Route {
 impl Client {
     /// Returns the daemon's peer ID and addresses. Addresses that cannot be parsed are skipped.
     pub async fn id(&self) -> Result<IpfsId, Error> {
-        let body = self.inner.daemon.call("id", self.request_limit()).await?;
+        let body = self.request("id").await?;
         let reply: IdReply<'_> = json::document(&body)?;
         let id = parse_peer_id(&reply.id.0).map_err(Error::reply)?;
 
@@ -72,19 +72,14 @@ impl Client {
 
     /// Returns the peers that the daemon is connected to, in the daemon's order.
     pub async fn swarm_peers(&self) -> Result<Vec<PeerId>, Error> {
-        let body = self
-            .inner
-            .daemon
-            .call("swarm/peers", self.request_limit())
-            .await?;
+        let body = self.request("swarm/peers").await?;
 
         parse_peers(&body).inspect_err(|cause| error!(target: "ipfshttp", "{cause}"))
     }
 
     /// Returns how the daemon is connected to each of its peers.
     pub async fn swarm_routes(&self) -> Result<HashMap<PeerId, Route>, Error> {
-        let daemon = &self.inner.daemon;
-        let body = daemon.call("swarm/peers", self.request_limit()).await?;
+        let body = self.request("swarm/peers").await?;
         let reply: SwarmPeersReply<'_> = json::document(&body)?;
 
         let mut routes = HashMap::new();

@@ -16,7 +16,6 @@ use tracing::warn;
 use super::json::{self, Documents, Text};
 use super::pin::{Progress, StallTimer};
 use super::request::Limit;
-use super::upload::Outgoing;
 use super::{Client, Error, IpfsPinStatus};
 
 /// Timeout for checking one pin. A large DAG on a slow disk takes hours.
@@ -277,7 +276,7 @@ impl Client {
         }
 
         for command in ["dag/stat", "block/stat"] {
-            let response = self.inner.daemon.call(command, self.request_limit()).await;
+            let response = self.request(command).await;
             if matches!(response, Err(Error::Refused { status: 404, .. })) {
                 return true;
             }
@@ -376,11 +375,7 @@ impl Client {
             start: Instant::now(),
         };
 
-        let mut reply = self
-            .inner
-            .daemon
-            .post(&path, None, Outgoing::Empty, stall.limit(stall.start))
-            .await?;
+        let mut reply = self.open_reply(&path, stall.limit(stall.start)).await?;
 
         let mut documents = Documents::default();
         while let Some(chunk) = reply.chunk().await? {
