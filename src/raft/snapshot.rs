@@ -227,11 +227,7 @@ fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
     view.scan(Table::Values, b"", None, &mut |key, value| {
         n_rows += 1;
         outcome = out.write_all(&encode_row(key, value));
-        if outcome.is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        kv::continue_if(outcome.is_ok())
     })?;
     outcome.and_then(|()| out.flush()).map_err(failed)?;
 
@@ -399,11 +395,7 @@ impl Merge {
             self.cursor.as_deref(),
             &mut |key, value| {
                 old.push_back((key.to_vec(), value.to_vec()));
-                if old.len() < PAGE_ROWS {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                kv::continue_if(old.len() < PAGE_ROWS)
             },
         )?;
 

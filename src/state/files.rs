@@ -85,11 +85,7 @@ pub fn copy_all(from: &dyn KvRead, to: &dyn Kv) -> Result<(), Error> {
             written = add_to_unnamed(to, &mut records);
         }
 
-        if written.is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        kv::continue_if(written.is_ok())
     });
 
     written?;
@@ -148,11 +144,7 @@ pub fn unneeded(
         after.as_ref().map(record_key).as_deref(),
         &mut |row, _| {
             cids.extend(row.strip_prefix(FILE_RECORD_PREFIX).and_then(key::to_cid));
-            if cids.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            kv::continue_if(cids.len() < limit)
         },
     )?;
 

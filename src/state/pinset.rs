@@ -11,7 +11,7 @@ use cluster_types::{
 };
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
-use store::kv::read;
+use store::kv::{continue_if, read};
 use store::{KvRead, Reads, Table};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -238,11 +238,7 @@ impl Pinset {
                     unreadable.truncate(MAX_NAMED_PINS);
                 }
 
-                if outcome.is_ok() {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                continue_if(outcome.is_ok())
             })
         })?;
 

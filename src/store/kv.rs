@@ -107,6 +107,15 @@ impl Table {
 /// A scan callback that receives each row's key and value, and returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Tells a scan to continue if `condition` holds, and otherwise to stop.
+pub const fn continue_if(condition: bool) -> ControlFlow<()> {
+    if condition {
+        ControlFlow::Continue(())
+    } else {
+        ControlFlow::Break(())
+    }
+}
+
 /// A consistent view of the tables: a snapshot of committed data, or the state within a write
 /// transaction.
 pub trait KvRead {

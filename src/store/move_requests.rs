@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use cluster_types::{Cid, PeerId};
 
-use super::{Error, KvRead, KvWrite, Table, meta};
+use super::{Error, KvRead, KvWrite, Table, kv, meta};
 
 /// A drained peer, in the format of older releases. Such rows are converted to the current format
 /// at startup.
@@ -100,11 +100,7 @@ pub fn moves(view: &dyn KvRead, after: Option<&Cid>, limit: usize) -> Result<Vec
         after.as_deref(),
         &mut |key, row| {
             moves.extend(parse_move(key, row));
-            if moves.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            kv::continue_if(moves.len() < limit)
         },
     )?;
     Ok(moves)

@@ -4,8 +4,6 @@
 //! These rows distinguish pins that the cluster left behind from pins that other programs created
 //! on the same daemon.
 
-use std::ops::ControlFlow;
-
 use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv, meta};
 
 /// Number of rows per transaction when possible leftover pins are copied to a new database.
@@ -67,11 +65,7 @@ fn read_page(
     kv::read(source, |view| {
         view.scan(table, prefix, after, &mut |key, value| {
             rows.push((key.to_vec(), value.to_vec()));
-            if rows.len() < ROWS_PER_PAGE {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            kv::continue_if(rows.len() < ROWS_PER_PAGE)
         })
     })?;
     Ok(rows)

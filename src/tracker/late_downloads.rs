@@ -1,10 +1,8 @@
 //! Remembers the latest downloads that the dates of their pins do not show, for the
 //! [check after a restart](super::suspects). They are those of moved and repaired pins, and long ones.
 
-use std::ops::ControlFlow;
-
 use cluster_types::Cid;
-use store::{Error, KvRead, KvWrite, Table, meta};
+use store::{Error, KvRead, KvWrite, Table, kv, meta};
 use wire::key;
 
 const PREFIX: &[u8] = meta::TRACKER_LATE_DOWNLOAD_PREFIX;
@@ -28,11 +26,7 @@ pub(super) fn page(view: &dyn KvRead, after: Option<&[u8]>) -> Result<Vec<Vec<u8
     let mut rows = Vec::new();
     view.scan(Table::Meta, PREFIX, after, &mut |row, _| {
         rows.push(row.to_vec());
-        if rows.len() < N_PER_PAGE {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        kv::continue_if(rows.len() < N_PER_PAGE)
     })?;
     Ok(rows)
 }

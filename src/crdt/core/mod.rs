@@ -60,6 +60,7 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use cluster_types::Cid;
+use store::kv::continue_if;
 use store::{KvRead, KvWrite, Table, blocks};
 use wire::crdt_pb;
 use wire::crdt_pb::{Delta, Element};
@@ -538,15 +539,6 @@ fn tombstone_of<'a>(key: &'a str, id: &'a str) -> Element<'a> {
         key,
         id,
         value: b"",
-    }
-}
-
-/// Tells a database scan to continue if `condition` holds, and otherwise to stop.
-fn continue_if(condition: bool) -> ControlFlow<()> {
-    if condition {
-        ControlFlow::Continue(())
-    } else {
-        ControlFlow::Break(())
     }
 }
 

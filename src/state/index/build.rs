@@ -244,11 +244,7 @@ impl Build {
         let mut logged = Vec::new();
         t.scan(Table::IndexState, LOGGED, None, &mut |key, row| {
             logged.push((key.to_vec(), row.to_vec()));
-            if logged.len() < KEYS_PER_WRITE {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            kv::continue_if(logged.len() < KEYS_PER_WRITE)
         })?;
 
         for (log_key, row) in &logged {

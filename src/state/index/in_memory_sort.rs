@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use cluster_types::{FileSort, Page, Pin, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
 use memchr::memmem;
-use store::{KvRead, Table};
+use store::{KvRead, Table, kv};
 
 use super::super::Error;
 use super::{Criteria, Phase, by_file, phase, schema};
@@ -32,11 +32,7 @@ pub(super) fn by_file_name(view: &dyn KvRead, query: &Criteria<'_>) -> PlanResul
     let mut rows = Vec::new();
     view.scan(Table::Meta, &prefix, None, &mut |row, _| {
         rows.push(row.to_vec());
-        if rows.len() < MAX_SORTED_ROWS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        kv::continue_if(rows.len() < MAX_SORTED_ROWS)
     })?;
     if rows.len() == MAX_SORTED_ROWS {
         return Ok(None);
@@ -116,11 +112,7 @@ fn sort_matching_rows(
             references.push(schema::reference_of(row));
         }
 
-        if references.len() < MAX_SORTED_ROWS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        kv::continue_if(references.len() < MAX_SORTED_ROWS)
     })?;
     if references.len() == MAX_SORTED_ROWS {
         return Ok(None);

@@ -22,7 +22,7 @@ use cluster_types::{
     sorted_time,
 };
 use memchr::memmem;
-use store::{KvRead, Table};
+use store::{KvRead, Table, kv};
 
 use super::super::Error;
 use super::super::pinset::read_pin;
@@ -125,11 +125,7 @@ fn most_selective(view: &dyn KvRead, query: &Criteria<'_>) -> Result<Option<Equa
         let mut n_rows = 0;
         view.scan(Table::Index, &prefix, None, &mut |_, _| {
             n_rows += 1;
-            if n_rows < MAX_SORTED_ROWS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            kv::continue_if(n_rows < MAX_SORTED_ROWS)
         })?;
 
         if most_selective

@@ -11,7 +11,7 @@ use cluster_types::{
     FileSort, MAX_PAGE_EXCESS_BYTES, Page, Pin, PinQuery, cid_begins, is_cut, sorted_text,
 };
 use memchr::memmem;
-use store::{KvRead, Table};
+use store::{KvRead, Table, kv};
 use wire::key;
 
 use super::super::Error;
@@ -144,11 +144,7 @@ impl Search<'_> {
             let mut flow = Ok(ControlFlow::Continue(()));
             self.view.scan(table, &prefix, after, &mut |row, _| {
                 flow = self.visit_row(pass, row, None);
-                if matches!(flow, Ok(ControlFlow::Continue(()))) {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                kv::continue_if(matches!(flow, Ok(ControlFlow::Continue(()))))
             })?;
             if flow?.is_break() {
                 return Ok(ControlFlow::Break(()));

@@ -161,11 +161,7 @@ impl Log {
         let mut page = Vec::new();
         view.scan_back(Table::Meta, &prefix, before.as_deref(), &mut |row, _| {
             page.push(Position(row[prefix.len()..].to_vec()));
-            if page.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            kv::continue_if(page.len() < limit)
         })?;
         Ok(page)
     }
