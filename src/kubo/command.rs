@@ -46,7 +46,12 @@ impl Client {
 
     /// Sends a command with the timeout for ordinary requests, and returns the response body.
     pub(super) async fn request(&self, command: &str) -> Result<Bytes, Error> {
-        self.inner.daemon.call(command, self.request_limit()).await
+        self.request_within(command, self.request_limit()).await
+    }
+
+    /// Like [`Self::request`], with another time limit.
+    pub(super) async fn request_within(&self, command: &str, limit: Limit) -> Result<Bytes, Error> {
+        self.inner.daemon.call(command, limit).await
     }
 
     /// Sends a command without a body, and returns the response for streaming.

@@ -159,11 +159,7 @@ impl Client {
     /// GC lock. `n_bytes` is the approximate size of the DAG, and scales the timeout.
     pub async fn has_all(&self, root: &Cid, n_bytes: u64) -> bool {
         let path = format!("dag/stat?arg={root}&progress=false&offline=true");
-        let walked = self
-            .inner
-            .daemon
-            .call(&path, self.walk_limit(n_bytes))
-            .await;
+        let walked = self.request_within(&path, self.walk_limit(n_bytes)).await;
 
         match walked {
             Ok(_) => true,

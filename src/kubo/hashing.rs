@@ -136,7 +136,7 @@ impl Client {
     async fn ask_for_links(&self, cid: &AnyCid) -> Result<Vec<CidBytes>, Error> {
         let path = format!("refs?arg={cid}&unique=true&offline=true");
         let limit = Limit::after(VERIFY_TIMEOUT);
-        let body = self.inner.daemon.call(&path, limit).await?;
+        let body = self.request_within(&path, limit).await?;
 
         let mut targets = Vec::new();
         let mut failure = None;

@@ -217,9 +217,7 @@ impl Client {
     async fn look_up_block(&self, cid: &Cid) -> Result<Presence, Error> {
         let path = format!("block/stat?arg={cid}&offline=true");
         let stat = self
-            .inner
-            .daemon
-            .call(&path, Limit::after(LOCAL_TIMEOUT))
+            .request_within(&path, Limit::after(LOCAL_TIMEOUT))
             .await;
 
         match stat {
@@ -253,11 +251,7 @@ impl Client {
             start: Instant::now(),
         };
 
-        let updated = self
-            .inner
-            .daemon
-            .call(&path, stall.limit(stall.start))
-            .await;
+        let updated = self.request_within(&path, stall.limit(stall.start)).await;
         if updated.is_ok() {
             metrics::IPFS_PINS.add(1);
         }

@@ -187,12 +187,7 @@ impl Client {
         };
         let path = format!("block/stat?arg={root}");
 
-        match self
-            .inner
-            .daemon
-            .call(&path, stall.limit(stall.start))
-            .await
-        {
+        match self.request_within(&path, stall.limit(stall.start)).await {
             Err(failure) if failure.is_stall() => Err(failure),
             Err(failure) => {
                 debug!(target: "ipfshttp", "whether {root} is there is not known: {failure}");
@@ -208,10 +203,7 @@ impl Client {
             period: self.inner.options.pin_timeout,
             start: Instant::now(),
         };
-        self.inner
-            .daemon
-            .call(&path, stall.limit(stall.start))
-            .await?;
+        self.request_within(&path, stall.limit(stall.start)).await?;
 
         metrics::IPFS_PINS.add(1);
         info!(
@@ -343,7 +335,7 @@ impl Client {
         let limit = Limit::after(self.inner.options.unpin_timeout);
         let path = format!("pin/rm?arg={cid}");
 
-        match self.inner.daemon.call(&path, limit).await {
+        match self.request_within(&path, limit).await {
             Ok(_) => {
                 metrics::IPFS_PINS.add(-1);
                 info!(target: "ipfshttp", routine = true, "IPFS Unpin request succeeded: {cid}");

@@ -100,7 +100,7 @@ impl Client {
 
     pub(super) async fn connect(&self, address: &Multiaddr, limit: Limit) -> Result<(), Error> {
         let path = format!("swarm/connect?arg={}", escape(&address.to_string()));
-        self.inner.daemon.call(&path, limit).await?;
+        self.request_within(&path, limit).await?;
         debug!(target: "ipfshttp", "ipfs successfully connected to {address}");
         Ok(())
     }

@@ -300,9 +300,7 @@ impl Client {
         };
 
         let response = self
-            .inner
-            .daemon
-            .call(&path, Limit::after(VERIFY_TIMEOUT))
+            .request_within(&path, Limit::after(VERIFY_TIMEOUT))
             .await;
         let failure = match response {
             Ok(body) if shows_no_bytes(pin, &body) => Error::Daemon {
