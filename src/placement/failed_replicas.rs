@@ -140,13 +140,13 @@ pub(super) fn own(context: &Context, after: u64) -> Failures {
     let now = Time::now().unix_nanos();
     let failures = context
         .tracker
-        .failing_with_reasons(FailureCursor::after(after), PAGE_FAILURES);
+        .failing_after(FailureCursor::after(after), PAGE_FAILURES);
 
     let mut page = Failures::default();
-    for (failing, reason) in failures {
+    for failing in failures {
         let failed_for = now.saturating_sub(failing.since.unix_nanos());
         let keeps_failing = failing.n_failures >= MAX_ATTEMPTS && failed_for >= grace;
-        if failing.could_move && (keeps_failing || reason == Reason::LostBelow) {
+        if failing.could_move && (keeps_failing || failing.class == Reason::LostBelow) {
             page.cids.push(failing.cid.to_string());
         }
         page.last = failing.mark.n_failures();

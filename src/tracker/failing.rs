@@ -42,6 +42,8 @@ pub struct Failing {
     pub cause: Cause,
     /// The error message of the last failure, as `status` shows it.
     pub reason: String,
+    /// The class of that message.
+    pub class: Reason,
     /// Whether the pin could be allocated to another peer instead. False for unpins and for pins
     /// that every peer holds.
     pub could_move: bool,
@@ -77,6 +79,7 @@ impl Failing {
             next_at: retry_state.next_at,
             cause: retry_state.cause,
             reason: retry_state.message.clone(),
+            class: retry_state.reason,
             could_move: operation.kind == Kind::Pin && !operation.pin.is_pin_everywhere(),
         }
     }
@@ -90,21 +93,6 @@ impl Tracker {
         let found = state.ops.failing(mark.0, limit);
         found
             .map(|(operation, retry_state)| Failing::new(operation, retry_state))
-            .collect()
-    }
-
-    /// Like [`Tracker::failing_after`], with the class of each failure's message.
-    pub fn failing_with_reasons(
-        &self,
-        mark: FailureCursor,
-        limit: usize,
-    ) -> Vec<(Failing, Reason)> {
-        let state = self.shared.lock();
-        let found = state.ops.failing(mark.0, limit);
-        found
-            .map(|(operation, retry_state)| {
-                (Failing::new(operation, retry_state), retry_state.reason)
-            })
             .collect()
     }
 
