@@ -92,9 +92,17 @@ pub(super) async fn cancel(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &cancelled))
 }
 
-/// Handles `POST` and `DELETE /peers/{peer}/maintenance`: turns the peer's maintenance mode on or
-/// off.
-pub(super) async fn set_maintenance(call: Call, is_on: bool) -> Answer {
+/// Handles `POST /peers/{peer}/maintenance`: turns the peer's maintenance mode on.
+pub(super) async fn begin_maintenance(call: Call) -> Answer {
+    set_maintenance(call, true).await
+}
+
+/// Handles `DELETE /peers/{peer}/maintenance`: turns it off.
+pub(super) async fn end_maintenance(call: Call) -> Answer {
+    set_maintenance(call, false).await
+}
+
+async fn set_maintenance(call: Call, is_on: bool) -> Answer {
     let peer = call.params.get("peer");
     let maintenance = call.api.operations()?.set_maintenance(peer, is_on).await?;
     Ok(respond::json(StatusCode::OK, &maintenance))
