@@ -201,7 +201,7 @@ fn parse_bool(query: &Query, name: &'static str, default: bool) -> Result<bool, 
 
 /// One output event of an add request: a finished file or directory, or a progress report.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default, expecting = "struct AddedOutputJson")]
+#[serde(default)]
 pub struct AddedOutput {
     /// Path of the file or directory.
     #[serde(deserialize_with = "or_default")]

@@ -11,7 +11,6 @@ use crate::go::time::Time;
 
 /// The status of a pin on one peer, without the pin's own fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(expecting = "struct PinInfoShortJson")]
 pub struct PinInfoShort {
     /// Configured name of the peer.
     #[serde(default, deserialize_with = "or_default")]

@@ -116,8 +116,11 @@ impl Successors {
         let mut pins = reader.with_metadata(REVIEW_KEY, REVIEW_SUCCESSOR);
         let mut found = HashSet::new();
         while let Some(Pin { cid, .. }) = pins.try_next().await? {
-            let wait = membership.turn() * n_closer(&cid, &self.peer, &members);
-            turns.insert(cid, false, Some(now + CHECK_BACKOFF.max() + wait));
+            // The distance takes a hash for each member, so it is computed once for a pin.
+            if !turns.contains(&cid) {
+                let wait = membership.turn() * n_closer(&cid, &self.peer, &members);
+                turns.insert(cid, false, Some(now + CHECK_BACKOFF.max() + wait));
+            }
             found.insert(cid);
         }
         turns.retain(|cid| found.contains(cid));

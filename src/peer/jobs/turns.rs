@@ -43,6 +43,10 @@ impl<K: Ord + Clone, S: Clone> Turns<K, S> {
         });
     }
 
+    pub fn contains(&self, key: &K) -> bool {
+        self.slots.contains_key(key)
+    }
+
     pub fn remove(&mut self, key: &K) {
         if let Some(slot) = self.slots.remove(key) {
             self.waiting.remove(&(slot.due_at, key.clone()));
