@@ -41,10 +41,7 @@ pub use cluster_types::api::{
     PinRequest, Requester, Result, SpaceRemedy, Upload, is_no_space, no_space_message,
     split_reason, with_reason,
 };
-use cluster_types::{
-    Cid, Id, ImportEvent, ImportOptions, NOT_UTF8, Page, Pin, PinQuery, ReplicaCount, Shortlist,
-    Why,
-};
+use cluster_types::{Cid, Id, ImportEvent, ImportOptions, NOT_UTF8, Pin, ReplicaCount, Why};
 use futures::future;
 use futures::stream::{self, StreamExt};
 
@@ -120,16 +117,6 @@ pub fn check_default_options(options: &ImportOptions) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-/// Selects the requested page of `query` from unordered pins. Reads the entire stream but holds
-/// only about one page in memory.
-pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<Pin>> {
-    let mut shortlist = Shortlist::new(query).map_err(Error::bad_request)?;
-    while let Some(pin) = pins.next().await {
-        shortlist.push(pin?);
-    }
-    Ok(shortlist.finish())
 }
 
 /// Handles an add request whose pin options are not valid UTF-8. As in Go, the files are imported

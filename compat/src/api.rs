@@ -8,5 +8,5 @@ pub use cluster_api::{
     MfsWrite, NO_DESTINATION, NO_LEADER, NO_SPACE, NOT_APPLIED, NameApi, Operations,
     PARTLY_APPLIED, PIN_NOT_FOUND, PREFERS_ERROR_CODES, PREFERS_REASONS, PinRequest, PublicHosts,
     Publication, Requester, Result, Session, SpaceRemedy, Upload, is_no_space, no_space_message,
-    page_among, split_reason, with_reason, without_reasons,
+    split_reason, with_reason, without_reasons,
 };

@@ -43,9 +43,12 @@ pub use self::version::{build, set_build_commit};
 
 /// Items that the other crates of the workspace need, and that `cluster_compat` does not export.
 pub mod internal {
-    pub use crate::model::addr::AddrsJson;
-    pub use crate::model::cid::CidJson;
     pub use crate::model::page_size::FirstPage;
     pub use crate::model::query::folded;
     pub use crate::model::space::RepoUsage;
+
+    /// For `#[serde(with = "as_text")]` on CIDs, peer IDs and addresses.
+    pub mod as_text {
+        pub use crate::model::as_text::{deserialize, serialize};
+    }
 }

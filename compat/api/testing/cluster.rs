@@ -18,8 +18,8 @@ use cluster_types::{
     About, AddParams, AddedOutput, Alert, Bandwidths, Cid, ConnectGraph, Drain, GlobalPinInfo,
     GlobalRepoGc, HealthSummary, Id, ImportEvent, IpfsId, IpfsRepoStat, Metric, Multiaddr, Orphan,
     Page, Party, PeerId, Pin, PinAtRisk, PinInfo, PinInfoShort, PinMode, PinMove, PinOptions,
-    PinQuery, PinTypes, Privacy, Purpose, ReplicaCount, RepoGc, Summary, TrackerStatus, Version,
-    Why, parse_cid, parse_multiaddr, parse_peer_id,
+    PinQuery, PinTypes, Privacy, Purpose, ReplicaCount, RepoGc, Shortlist, Summary, TrackerStatus,
+    Version, Why, parse_cid, parse_multiaddr, parse_peer_id,
 };
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt as _};
@@ -31,7 +31,7 @@ use crate::listing::{Confirmations, PinsetOutline};
 use crate::{
     Access, ClusterApi, DaemonResponse, EntryKind, Error, FetchLimits, FetchProgress, Files,
     Import, Items, MfsWrite, Operations, PinRequest, Requester, Result, Upload,
-    composed_replica_counts, page_among,
+    composed_replica_counts,
 };
 
 /// Id of the cluster peer in the recorded fixtures.
@@ -600,7 +600,12 @@ impl ClusterApi for FakeCluster {
     }
 
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
-        page_among(self.allocations(query.types), &query).await
+        let mut shortlist = Shortlist::new(&query).map_err(Error::bad_request)?;
+        let mut pins = self.allocations(query.types);
+        while let Some(pin) = pins.next().await {
+            shortlist.push(pin?);
+        }
+        Ok(shortlist.finish())
     }
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {

@@ -12,12 +12,12 @@ use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
 use cluster_types::go::syntax::{Json, JsonError, Kind, parse, parse_first};
 use cluster_types::go::time::{Duration, Time};
-use cluster_types::internal::{AddrsJson, CidJson, folded};
+use cluster_types::internal::{as_text, folded};
 use cluster_types::{
     Cid, CidError, Multiaddr, MultiaddrError, NameMatch, PinQuery, parse_cid, parse_multiaddr,
 };
 use serde::Serialize;
-use serde::ser::{SerializeMap, SerializeStruct, Serializer};
+use serde::ser::{SerializeMap, Serializer};
 
 /// Maximum length in bytes of a pin name in a query, or of the raw JSON string (without quotes) in
 /// a body.
@@ -32,15 +32,19 @@ const LIST_PARAMETERS: [&str; 8] = [
 const DEFAULT_LIMIT: u64 = 10;
 
 /// The `Pin` object of the Pinning Service API.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Pin {
     /// The pinned content. `None` only if a request omitted it.
+    #[serde(with = "as_text")]
     pub(super) cid: Option<Cid>,
     /// Free-form name of the pin. Omitted from JSON if empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) name: String,
     /// Addresses of peers that provide the content. Omitted from JSON if empty.
+    #[serde(with = "as_text", skip_serializing_if = "Vec::is_empty")]
     pub(super) origins: Vec<Multiaddr>,
     /// Free-form metadata. Omitted from JSON if empty.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) meta: BTreeMap<String, String>,
 }
 
@@ -81,16 +85,19 @@ impl Status {
 }
 
 /// The `PinStatus` object of the Pinning Service API.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize)]
 pub(super) struct PinStatus {
     /// The request ID, which is always the pin's CID.
+    #[serde(rename = "requestid", with = "as_text")]
     pub(super) request_id: Cid,
     pub(super) status: Status,
     pub(super) created: Time,
     pub(super) pin: Pin,
     /// Addresses of the IPFS daemons that hold the pin or are going to fetch it.
+    #[serde(with = "as_text")]
     pub(super) delegates: Vec<Multiaddr>,
     /// Why the pin has failed, or empty.
+    #[serde(rename = "info", serialize_with = "write_info")]
     pub(super) details: String,
 }
 
@@ -520,50 +527,16 @@ impl Serialize for Status {
     }
 }
 
-impl Serialize for Pin {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("Pin", 4)?;
-        out.serialize_field("cid", &CidJson(self.cid.as_ref()))?;
-        if !self.name.is_empty() {
-            out.serialize_field("name", &self.name)?;
-        }
-        if !self.origins.is_empty() {
-            out.serialize_field("origins", &AddrsJson(Some(&self.origins)))?;
-        }
-        if !self.meta.is_empty() {
-            out.serialize_field("meta", &self.meta)?;
-        }
-        out.end()
+/// Writes the `info` object of a pin status. Go: `apiInfo` in `pinsvcapi.go`.
+fn write_info<S: Serializer>(details: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut out = serializer.serialize_map(None)?;
+    out.serialize_entry("source", "IPFS cluster API")?;
+    if !details.is_empty() {
+        out.serialize_entry("status_details", details)?;
     }
-}
-
-impl Serialize for PinStatus {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("PinStatus", 6)?;
-        out.serialize_field("requestid", &CidJson(Some(&self.request_id)))?;
-        out.serialize_field("status", &self.status)?;
-        out.serialize_field("created", &self.created)?;
-        out.serialize_field("pin", &self.pin)?;
-        out.serialize_field("delegates", &AddrsJson(Some(&self.delegates)))?;
-        out.serialize_field("info", &Info(&self.details))?;
-        out.end()
-    }
-}
-
-/// The `info` object of a pin status, with its details. Go: `apiInfo` in `pinsvcapi.go`.
-struct Info<'a>(&'a str);
-
-impl Serialize for Info<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_map(None)?;
-        out.serialize_entry("source", "IPFS cluster API")?;
-        if !self.0.is_empty() {
-            out.serialize_entry("status_details", self.0)?;
-        }
-        out.serialize_entry("warning1", "CID used for requestID. Conflicts possible")?;
-        out.serialize_entry("warning2", "experimental")?;
-        out.end()
-    }
+    out.serialize_entry("warning1", "CID used for requestID. Conflicts possible")?;
+    out.serialize_entry("warning2", "experimental")?;
+    out.end()
 }
 
 #[cfg(test)]

@@ -335,7 +335,7 @@ impl Serialize for AddrJson<'_> {
 }
 
 /// Serialises a list of addresses as JSON, and `None` as `null`.
-pub struct AddrsJson<'a>(pub Option<&'a [Multiaddr]>);
+pub(super) struct AddrsJson<'a>(pub(super) Option<&'a [Multiaddr]>);
 
 impl Serialize for AddrsJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

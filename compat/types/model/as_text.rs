@@ -11,22 +11,17 @@ use super::peer::{PeerJson, PeersJson};
 use super::{Cid, Multiaddr, PeerId, parse_cid, parse_peer_id};
 
 /// The type of a field that Go writes as a string or as a list of strings.
-pub(super) trait AsText: Sized {
+pub trait AsText: Sized {
     fn write<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error>;
 
     fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error>;
 }
 
-pub(super) fn serialize<T: AsText, S: Serializer>(
-    field: &T,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
+pub fn serialize<T: AsText, S: Serializer>(field: &T, serializer: S) -> Result<S::Ok, S::Error> {
     T::write(field, serializer)
 }
 
-pub(super) fn deserialize<'de, T: AsText, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<T, D::Error> {
+pub fn deserialize<'de, T: AsText, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
     T::read(deserializer)
 }
 

@@ -160,7 +160,7 @@ fn read_varint(bytes: &[u8]) -> Result<(u64, &[u8]), DecodeError> {
 }
 
 /// Serialises a CID as a JSON string, and `None` as `null`.
-pub struct CidJson<'a>(pub Option<&'a Cid>);
+pub(super) struct CidJson<'a>(pub(super) Option<&'a Cid>);
 
 impl Serialize for CidJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

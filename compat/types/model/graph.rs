@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::as_text::PeerText;
+use super::as_text::{AsText, PeerText};
 use super::misc::or_default;
 use super::peer::{PeerJson, PeersJson};
 use super::{PeerId, as_text};
 
 /// Connections among cluster peers and among their IPFS daemons. All maps are keyed by peer ID.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ConnectGraph {
     /// The peer that built the graph.
     #[serde(with = "as_text")]
@@ -20,86 +19,41 @@ pub struct ConnectGraph {
     #[serde(default, deserialize_with = "or_default")]
     pub id_to_peername: BTreeMap<String, String>,
     /// The swarm peers of each IPFS daemon.
-    #[serde(default, deserialize_with = "deserialize_links")]
+    #[serde(default, with = "as_text")]
     pub ipfs_links: BTreeMap<String, Vec<PeerId>>,
     /// The members that each member can reach.
-    #[serde(default, deserialize_with = "deserialize_links")]
+    #[serde(default, with = "as_text")]
     pub cluster_links: BTreeMap<String, Vec<PeerId>>,
     /// Whether the peer that built the graph trusts each member.
     #[serde(default, deserialize_with = "or_default")]
     pub cluster_trust_links: BTreeMap<String, bool>,
     /// The peer ID of each member's IPFS daemon.
-    #[serde(default, deserialize_with = "deserialize_daemons")]
+    #[serde(default, with = "as_text")]
     pub cluster_to_ipfs: BTreeMap<String, PeerId>,
 }
 
-/// Serialises a map from peer ID to a list of peer IDs.
-struct LinksJson<'a>(&'a BTreeMap<String, Vec<PeerId>>);
+impl AsText for BTreeMap<String, Vec<PeerId>> {
+    fn write<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.iter().map(|(id, all)| (id, PeersJson(Some(all)))))
+    }
 
-impl Serialize for LinksJson<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(
-            self.0
-                .iter()
-                .map(|(peer, links)| (peer, PeersJson(Some(links)))),
-        )
+    /// Go writes `null` for an empty map, and for an empty list in it.
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let lists: BTreeMap<String, Option<Vec<PeerText>>> = or_default(deserializer)?;
+        let ids = |list: Option<Vec<PeerText>>| list.into_iter().flatten().map(|id| id.0).collect();
+        Ok(lists.into_iter().map(|(id, all)| (id, ids(all))).collect())
     }
 }
 
-/// Serialises a map from cluster peer ID to IPFS daemon ID.
-struct DaemonsJson<'a>(&'a BTreeMap<String, PeerId>);
-
-impl Serialize for DaemonsJson<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(
-            self.0
-                .iter()
-                .map(|(peer, daemon)| (peer, PeerJson(Some(daemon)))),
-        )
+impl AsText for BTreeMap<String, PeerId> {
+    fn write<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.iter().map(|(id, other)| (id, PeerJson(Some(other)))))
     }
-}
 
-impl Serialize for ConnectGraph {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("ConnectGraph", 6)?;
-        out.serialize_field("cluster_id", &PeerJson(Some(&self.cluster_id)))?;
-        out.serialize_field("id_to_peername", &self.id_to_peername)?;
-        out.serialize_field("ipfs_links", &LinksJson(&self.ipfs_links))?;
-        out.serialize_field("cluster_links", &LinksJson(&self.cluster_links))?;
-        out.serialize_field("cluster_trust_links", &self.cluster_trust_links)?;
-        out.serialize_field("cluster_to_ipfs", &DaemonsJson(&self.cluster_to_ipfs))?;
-        out.end()
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let ids: BTreeMap<String, PeerText> = or_default(deserializer)?;
+        Ok(ids.into_iter().map(|(id, other)| (id, other.0)).collect())
     }
-}
-
-fn deserialize_links<'de, D: serde::Deserializer<'de>>(
-    deserializer: D,
-) -> Result<BTreeMap<String, Vec<PeerId>>, D::Error> {
-    let links = Option::<BTreeMap<String, Option<Vec<PeerText>>>>::deserialize(deserializer)?;
-    let peers = |peers: Option<Vec<PeerText>>| {
-        peers
-            .unwrap_or_default()
-            .into_iter()
-            .map(|peer| peer.0)
-            .collect()
-    };
-
-    Ok(links
-        .unwrap_or_default()
-        .into_iter()
-        .map(|(peer, links)| (peer, peers(links)))
-        .collect())
-}
-
-fn deserialize_daemons<'de, D: serde::Deserializer<'de>>(
-    deserializer: D,
-) -> Result<BTreeMap<String, PeerId>, D::Error> {
-    let daemons = Option::<BTreeMap<String, PeerText>>::deserialize(deserializer)?;
-    Ok(daemons
-        .unwrap_or_default()
-        .into_iter()
-        .map(|(peer, daemon)| (peer, daemon.0))
-        .collect())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ mod activity;
 mod add;
 pub(crate) mod addr;
 mod archive;
-mod as_text;
+pub(crate) mod as_text;
 mod audit;
 mod base;
 mod capacity;

@@ -12,7 +12,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{AddParams, AddedOutput, Cid, Pin, PinOptions, TrackerStatus};
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use tokio::io::BufReader;
 
 use super::files::{FileOptions, Files, Stdin};
@@ -43,8 +43,11 @@ pub(crate) const DAG_CBOR: u64 = 0x71;
 
 /// An added file or directory. With `quiet`, its text output is only the CID; the JSON output is
 /// unaffected.
+#[derive(Serialize)]
+#[serde(transparent)]
 struct Added {
     output: AddedOutput,
+    #[serde(skip)]
     quiet: bool,
 }
 
@@ -62,12 +65,6 @@ impl Text for Added {
 
     fn table(&self, _: bool) -> Option<Rows> {
         None
-    }
-}
-
-impl Serialize for Added {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.output.serialize(serializer)
     }
 }
 

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use cluster_compat::api::{ClusterApi, Result};
 use cluster_compat::client::{Options, RestClient};
-use futures::TryStreamExt as _;
-use cluster_compat::types::{PinAtRisk, PinEdit, RemovedPin, 
-    Cid, Party, PeerId, Pin, PinMode, PinOptions, parse_cid, parse_multiaddr, parse_peer_id,
+use cluster_compat::types::{
+    Cid, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMode, PinOptions, RemovedPin, parse_cid,
+    parse_multiaddr, parse_peer_id,
 };
+use futures::TryStreamExt as _;
 use test_support::kubo::{self, Kubo};
 use test_support::{Members, Peer, SECRET, eventually, setting};
 

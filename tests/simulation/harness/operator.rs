@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::acknowledgement::Notice;
-use cluster_compat::api::{Operations as _, ClusterApi, MfsWrite, Result};
+use cluster_compat::api::{ClusterApi, MfsWrite, Operations as _, Result};
 use cluster_compat::types::{
     AuditRow, Drain, HealthState, HealthSummary, Pin, PinAtRisk, PinOptions, ProblemKind,
 };

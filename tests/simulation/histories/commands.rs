@@ -1,7 +1,7 @@
 //! The steps that users and operators take. Any command may be refused, for example for lack of
 //! peers.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{PinEdit, PinOptions};
 
 use super::oracle::Origin;

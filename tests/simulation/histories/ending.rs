@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{Cid, Drain, Pin, PinType};
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, sleep};

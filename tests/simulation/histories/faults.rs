@@ -1,6 +1,6 @@
 //! The steps that befall a cluster: outages, and damage to disks.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use futures::StreamExt as _;
 use tokio::time::sleep;
 

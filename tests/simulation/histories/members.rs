@@ -4,7 +4,7 @@
 //! `MEMBERS_HISTORIES=n` runs `n` histories from the seed `MEMBERS_FROM`. `MEMBERS_SEED=n` replays
 //! one and prints its steps.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::{PeerId, Severity};
 use futures::StreamExt as _;

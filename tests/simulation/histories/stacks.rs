@@ -3,7 +3,7 @@
 //!
 //! `STACK_HISTORIES=n` runs `n` seeded histories, and `STACK_SEED=n` replays one.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::{HealthState, ProblemKind};
 use tokio::time::sleep;

@@ -4,7 +4,9 @@
 //!
 //! `STORED_HISTORIES=n` runs `n` histories, and `STORED_SEED=n` replays one.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _, NameApi as _, PinRequest, Publication, Requester};
+use cluster_compat::api::{
+    ClusterApi as _, NameApi as _, Operations as _, PinRequest, Publication, Requester,
+};
 use cluster_compat::go::time::Time;
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::{
@@ -158,7 +160,8 @@ impl History {
         let pin = Box::new(Pin::with_options(file.root.cid, options));
         let _ = self
             .sim
-            .peer(via).view()
+            .peer(via)
+            .view()
             .publish(NAME, Some(1), Publication::Cid(pin))
             .await;
     }
@@ -325,7 +328,14 @@ impl History {
                 old.root.cid
             );
         }
-        if let Some(version) = sim.peer(via).file_layer().published_names().current(NAME).await.unwrap() {
+        if let Some(version) = sim
+            .peer(via)
+            .file_layer()
+            .published_names()
+            .current(NAME)
+            .await
+            .unwrap()
+        {
             assert!(
                 !sim.ipfs.copies(&Content::of(version.cid)).is_empty(),
                 "the name serves the lost {}",

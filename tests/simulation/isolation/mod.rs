@@ -8,12 +8,16 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Operations as _, Files as _, ClusterApi, NameApi, PinRequest, Publication, Requester, Result};
+use cluster_compat::api::{
+    ClusterApi, Files as _, NameApi, Operations as _, PinRequest, Publication, Requester, Result,
+};
 use cluster_compat::go::time;
 use cluster_compat::testing::chance::histories;
 use cluster_compat::testing::samples::peer;
+use cluster_compat::types::{
+    Cid, Party, PartyKind, PeerId, Pin, PinAtRisk, PinEdit, PinMode, PinOptions, RemovedPin,
+};
 use futures::TryStreamExt as _;
-use cluster_compat::types::{PinAtRisk, PinEdit, RemovedPin, Cid, Party, PartyKind, PeerId, Pin, PinMode, PinOptions};
 
 use self::property::{Actor, FRAIL_PEER, History, Kind, N_PEERS, Role, World};
 use crate::harness::{Content, Sim, mins, secs, simulate};
@@ -152,7 +156,7 @@ impl World for Simulated {
             Kind::Name => {
                 let version = Publication::Cid(Box::new(pin));
                 let names = self.sim.peer(via).view();
- let published = names.publish(published_name(actor), None, version);
+                let published = names.publish(published_name(actor), None, version);
                 published.await.map(drop)
             }
             Kind::Guest => api.pin(pin).await.map(drop),

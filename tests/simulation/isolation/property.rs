@@ -14,7 +14,8 @@ use cluster_compat::api::{ClusterApi, Result};
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::types::{
-    Cid, Claim, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMode, PinOptions, RemovedPin, parse_multiaddr,
+    Cid, Claim, Party, PeerId, Pin, PinAtRisk, PinEdit, PinMode, PinOptions, RemovedPin,
+    parse_multiaddr,
 };
 use tokio::time::{Instant, sleep};
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use cluster_compat::api::acknowledgement::Notice;
-use cluster_compat::api::{ Files as _, 
-    ClusterApi, FetchLimits, Result, PinRequest, Publication, Requester,
+use cluster_compat::api::{
+    ClusterApi, FetchLimits, Files as _, PinRequest, Publication, Requester, Result,
 };
 use cluster_compat::config::Writes;
 use cluster_compat::testing::chance::Chance;
@@ -90,7 +90,11 @@ fn content_on(sim: &Sim, at: usize, n: usize, copy_time: Duration) -> Content {
 
 /// Sends a request to a peer, and returns whether the client is told that only one machine has its
 /// write.
-async fn watch<T>(sim: &Sim, via: usize, request: impl AsyncFnOnce(&dyn ClusterApi) -> T) -> (T, bool) {
+async fn watch<T>(
+    sim: &Sim,
+    via: usize,
+    request: impl AsyncFnOnce(&dyn ClusterApi) -> T,
+) -> (T, bool) {
     let notice = Notice::default();
     let result = request(&*sim.reporting_to(via, &notice)).await;
     (result, notice.is_set())
@@ -187,7 +191,12 @@ impl Kind {
             }
             Self::Unpin | Self::Release | Self::RemoveName => pin.is_none(),
             Self::Rollback => {
-                let current = peer.file_layer().published_names().current(NAME).await.unwrap();
+                let current = peer
+                    .file_layer()
+                    .published_names()
+                    .current(NAME)
+                    .await
+                    .unwrap();
                 current.is_some_and(|version| version.cid == content.cid)
             }
             _ => pin.is_some(),

@@ -1,6 +1,6 @@
 //! An address is not a member, and neither is a peer that only allocations name.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::backup::Verifier;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{HealthState, Pin, PinOptions, ProblemKind};

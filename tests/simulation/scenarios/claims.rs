@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_compat::api::{Operations as _, ClusterApi, FetchLimits, PinRequest, Requester};
+use cluster_compat::api::{ClusterApi, FetchLimits, Operations as _, PinRequest, Requester};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::testing::samples::peer;

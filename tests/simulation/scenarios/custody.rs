@@ -1,6 +1,6 @@
 //! The only copy of a pin is never given up, wherever it is and whatever its peer can say.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::config::Config;
 use cluster_compat::types::{HealthState, PinEdit, Purpose};
 use tokio::time::sleep;

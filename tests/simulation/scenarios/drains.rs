@@ -1,6 +1,6 @@
 //! A drain is finished, and a peer is safe to stop, only when the remaining peers hold the content.
 
-use cluster_compat::api::{Operations as _, Files as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Files as _, Operations as _};
 use cluster_compat::types::{HealthState, ProblemKind};
 use futures::StreamExt as _;
 use tokio::time::sleep;
@@ -175,7 +175,11 @@ fn restored_pin_is_kept_on_a_drained_peer_until_another_has_it() {
         sim.drain(0, 1).await.unwrap();
         sim.ipfs.set_block_time(0, secs(100));
 
-        sim.peer(0).view().restore_pin(contents[0].cid, false).await.unwrap();
+        sim.peer(0)
+            .view()
+            .restore_pin(contents[0].cid, false)
+            .await
+            .unwrap();
         sleep(secs(30)).await;
         sim.ipfs.collect_garbage(1);
         assert_eq!(sim.ipfs.holders(&contents[0]), [1]);

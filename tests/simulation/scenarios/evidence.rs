@@ -1,6 +1,6 @@
 //! The health summary counts a replica only while its peer confirms it.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{HealthState, ProblemKind};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;
@@ -208,10 +208,7 @@ fn returning_peer_learns_of_an_archive_run_only_with_its_pins() {
         let mut sim = Sim::started(2).await;
         sim.kill_peer(1).await;
         let contents = sim.store(0, 0..300, on(&[0])).await;
-        sim.peer(0)
-            .record_run("run", true)
-            .await
-            .unwrap();
+        sim.peer(0).record_run("run", true).await.unwrap();
         sim.start_all(&[1]).await;
         let knows_run = async || {
             // Whichever peer begins the exchange, the run must not overtake its pins.
@@ -314,9 +311,7 @@ fn new_peer_tells_an_archive_the_same_age_from_the_start() {
         sim.start_all(&[0]).await;
         sim.start(1);
 
-        let created_at = async || {
-            sim.peer(1).archive_state().await.unwrap().state_created_at
-        };
+        let created_at = async || sim.peer(1).archive_state().await.unwrap().state_created_at;
         let has_pinset = async || {
             let rows = sim.peer(1).audit(true);
             rows.try_collect::<Vec<_>>().await.is_ok()

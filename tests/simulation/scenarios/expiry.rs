@@ -1,6 +1,6 @@
 //! Neither an outdated pinset nor a wrong clock makes a pin expire early.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{PinEdit, PinOptions};
 use store::{kv, members, sync_state};

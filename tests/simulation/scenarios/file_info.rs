@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_compat::api::{Operations as _, ClusterApi as _, Files};
+use cluster_compat::api::{ClusterApi as _, Files, Operations as _};
 use cluster_compat::types::{Cid, FileInfo, FileKind, PinQuery};
 use tokio::time::sleep;
 
@@ -44,19 +44,13 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
     simulate(0, async {
         let mut sim = Sim::started(3).await;
         let cid = sim.store(1, 0..1, on(&[1])).await[0].cid;
-        sim.peer(1)
-            .set_file_names(cid, &["old.txt"])
-            .await
-            .unwrap();
+        sim.peer(1).set_file_names(cid, &["old.txt"]).await.unwrap();
         sim.until("the name spreads", secs(5), async || {
             known(&sim, 2, cid).await.name == "old.txt"
         })
         .await;
         sim.kill_peer(2).await;
-        sim.peer(0)
-            .set_file_names(cid, &["Tax.pdf"])
-            .await
-            .unwrap();
+        sim.peer(0).set_file_names(cid, &["Tax.pdf"]).await.unwrap();
         sleep(secs(1)).await;
         sim.kill_peer(0).await;
         sim.start_all(&[2]).await;
@@ -76,10 +70,7 @@ fn names_outlive_their_first_peer_and_reach_peers_that_were_offline_or_cut_off()
         }
 
         sim.partition(&[2]);
-        sim.peer(2)
-            .set_file_names(cid, &["new.pdf"])
-            .await
-            .unwrap();
+        sim.peer(2).set_file_names(cid, &["new.pdf"]).await.unwrap();
         sleep(mins(2)).await;
         assert_eq!(known(&sim, 1, cid).await.name, "Tax.pdf");
         sim.partition(&[]);
@@ -96,10 +87,7 @@ fn a_restored_pin_keeps_its_file_name_and_a_forgotten_one_loses_it() {
         let sim = Sim::started(2).await;
         let content = sim.store(0, 0..1, on(&[0])).await.remove(0);
         let cid = content.cid;
-        sim.peer(0)
-            .set_file_names(cid, &["a.txt"])
-            .await
-            .unwrap();
+        sim.peer(0).set_file_names(cid, &["a.txt"]).await.unwrap();
         sim.peer(0).unpin(cid).await.unwrap();
         sleep(mins(90)).await;
         assert_eq!(

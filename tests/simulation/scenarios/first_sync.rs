@@ -1,6 +1,6 @@
 //! A new or cleaned peer does not take its empty database for an empty pinset.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::types::HealthState;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::sleep;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_compat::api::{ ClusterApi, NameApi, Publication};
+use cluster_compat::api::{ClusterApi, NameApi, Publication};
 use cluster_compat::go::time::Duration;
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::{FollowState, NameVersion, Pin, PublishedName, VersionState};
@@ -36,7 +36,7 @@ async fn following(go_peers: &[usize]) -> Sim {
     let first = offer(&sim, 0, USUAL);
     let pin = Pin::with_options(first.cid, replicas(2, 2));
     let names = sim.peer(0).view();
- let published = names.publish("docs", Some(2), Publication::Cid(Box::new(pin)));
+    let published = names.publish("docs", Some(2), Publication::Cid(Box::new(pin)));
     published.await.unwrap();
     until_current(&sim, &first).await;
     sim
@@ -319,7 +319,11 @@ impl History {
         for version in docs(sim, 0).await.versions {
             let is_lost = sim.ipfs.copies(&Content::of(version.cid)).is_empty();
             if version.state == VersionState::Pending && is_lost {
-                sim.peer(0).view().remove("docs", Some(&version.id)).await.unwrap();
+                sim.peer(0)
+                    .view()
+                    .remove("docs", Some(&version.id))
+                    .await
+                    .unwrap();
             }
         }
         until_current(sim, &last).await;

@@ -1,6 +1,6 @@
 //! Go peers and lower Go clusters report pins whose content they lack.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{HealthState, Party, PinEdit, TrackerStatus};
 use futures::StreamExt as _;
 use tokio::time::sleep;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::api::{Operations as _, Files as _, ClusterApi, Requester};
+use cluster_compat::api::{ClusterApi, Files as _, Operations as _, Requester};
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::types::{Party, Pin, PinMode, PinOptions, Purpose};
 use futures::TryStreamExt as _;
@@ -31,7 +31,8 @@ fn direct(options: PinOptions) -> PinOptions {
 
 async fn n_removed(sim: &Sim, via: usize) -> usize {
     let removed: Vec<_> = sim
-        .peer(via).view()
+        .peer(via)
+        .view()
         .removed_pins(None, false)
         .try_collect()
         .await
@@ -115,7 +116,11 @@ fn member_that_was_offline_restores_a_takedown_but_not_what_the_guest_gave_up() 
         for via in 0..3 {
             assert_eq!(n_removed(&sim, via).await, 1, "through n{via}");
         }
-        sim.peer(2).view().restore_pin(taken_down.cid, false).await.unwrap();
+        sim.peer(2)
+            .view()
+            .restore_pin(taken_down.cid, false)
+            .await
+            .unwrap();
         guest(&sim, 2).allocation(taken_down.cid).await.unwrap();
     });
 }
@@ -134,7 +139,12 @@ fn removal_that_spares_a_guest_can_be_undone_for_a_secret() {
             .release_pin(content.cid, Requester::User)
             .await
             .unwrap();
-        let restored = sim.peer(0).view().restore_pin(content.cid, false).await.unwrap();
+        let restored = sim
+            .peer(0)
+            .view()
+            .restore_pin(content.cid, false)
+            .await
+            .unwrap();
 
         assert_eq!(restored.pin.claims().len(), 2);
     });
@@ -320,7 +330,11 @@ fn shards_of_a_guest_do_not_push_a_pin_of_the_operator_out_of_the_undo_list() {
 
         assert_eq!(n_removed(&sim, 0).await, 1);
         sleep(mins(2)).await;
-        sim.peer(0).view().restore_pin(mine.cid, false).await.unwrap();
+        sim.peer(0)
+            .view()
+            .restore_pin(mine.cid, false)
+            .await
+            .unwrap();
     });
 }
 

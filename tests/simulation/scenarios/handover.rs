@@ -1,6 +1,6 @@
 //! A write that changes a pin's allocations keeps the content on some peer.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::types::{PinEdit, PinMode, PinOptions};
 use tokio::time::sleep;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::config::Config;
 use cluster_compat::go::time;
 use cluster_compat::types::{HealthState, PinEdit, PinOptions, ProblemKind};

@@ -1,6 +1,6 @@
 //! Garbage collection beside pins that no daemon can complete.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use tokio::time::sleep;
 
 use crate::harness::{Blocks, Content, NO_SPACE, Shape, Sim, mins, on, simulate};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_compat::api::{ ClusterApi as _, Items};
+use cluster_compat::api::{ClusterApi as _, Items};
 use cluster_compat::types::{Cid, GlobalPinInfo, Party, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep};

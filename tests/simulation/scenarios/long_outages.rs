@@ -1,9 +1,9 @@
 //! A long silence ends the waits for a member, but makes no report better than it was.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::api::acknowledgement::Notice;
 use cluster_compat::config::Writes;
-use cluster_compat::types::{Pin, HealthState, PinOptions, ProblemKind};
+use cluster_compat::types::{HealthState, Pin, PinOptions, ProblemKind};
 use futures::TryStreamExt as _;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

@@ -1,7 +1,7 @@
 //! Seeded histories in which members lose or clean their databases, and a newcomer joins them.
 //! Whoever lacks the earlier pins must not vouch for its pinset, or delete their content.
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::{HealthState, PinsetState};
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -1,6 +1,6 @@
 //! All members agree on who the members are, including those that are offline or removed.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{HealthState, PinOptions};
 use futures::StreamExt as _;

@@ -1,7 +1,7 @@
 //! Drains, moves and rebalances. A replica exists on its new peer before it leaves the old one,
 //! whichever peer receives the command and whichever peer stops in the meantime.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{HealthState, PinMove, PinOptions, ProblemKind};
 use futures::TryStreamExt as _;
 use tokio::time::sleep;

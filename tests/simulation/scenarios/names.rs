@@ -1,7 +1,9 @@
 //! A published name switches only to replicated content, converges, and keeps its versions against
 //! other requests.
 
-use cluster_compat::api::{Operations as _, Files as _, ClusterApi, NameApi, Publication, Requester, Result};
+use cluster_compat::api::{
+    ClusterApi, Files as _, NameApi, Operations as _, Publication, Requester, Result,
+};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Cid, NameVersion, Party, Pin, PinEdit, PinOptions, VersionState};
 use tokio::time::sleep;
@@ -19,7 +21,8 @@ async fn publish(
     let keep = sim.peer(via).view().get(name).await.is_err().then_some(2);
     sim.ipfs.put(via, &Content::new(n));
     let pin = Pin::with_options(cid(n), options);
-    sim.peer(via).view()
+    sim.peer(via)
+        .view()
         .publish(name, keep, Publication::Cid(Box::new(pin)))
         .await
 }
@@ -29,7 +32,8 @@ fn cid(n: usize) -> Cid {
 }
 
 async fn current(sim: &Sim, via: usize, name: &str) -> Option<Cid> {
-    sim.peer(via).file_layer()
+    sim.peer(via)
+        .file_layer()
         .published_names()
         .current(name)
         .await
@@ -58,7 +62,8 @@ async fn switch(sim: &Sim, name: &str, n: usize) {
 }
 
 async fn states(sim: &Sim, name: &str) -> Vec<(u64, VersionState)> {
-    sim.peer(0).view()
+    sim.peer(0)
+        .view()
         .get(name)
         .await
         .unwrap()
@@ -119,7 +124,11 @@ fn slow_version_overrides_neither_a_later_version_nor_a_later_rollback() {
             let sim = Sim::started_without_repair(3).await;
             sim.ipfs.put(0, &Content::new(0));
             let first = Publication::Cid(Box::new(Pin::with_options(cid(0), on(&[0, 1]))));
-            sim.peer(0).view().publish("docs", Some(5), first).await.unwrap();
+            sim.peer(0)
+                .view()
+                .publish("docs", Some(5), first)
+                .await
+                .unwrap();
             until_current(&sim, &[0], "docs", 0, secs(5)).await;
             switch(&sim, "docs", 1).await;
             sim.ipfs.set_refusal(2, Some("the disk is full"));
@@ -151,7 +160,11 @@ fn rollback_waits_for_the_replicas_of_its_target() {
         until_current(&sim, &[0], "docs", 0, secs(5)).await;
         switch(&sim, "docs", 1).await;
         sim.crash(2).await;
-        sim.peer(0).view().rollback("docs", Some("1")).await.unwrap();
+        sim.peer(0)
+            .view()
+            .rollback("docs", Some("1"))
+            .await
+            .unwrap();
         sleep(mins(2)).await;
         assert_eq!(
             states(&sim, "docs").await,
@@ -164,7 +177,8 @@ fn rollback_waits_for_the_replicas_of_its_target() {
             1
         );
         assert_eq!(
-            sim.peer(0).view()
+            sim.peer(0)
+                .view()
                 .rollback("docs", None)
                 .await
                 .unwrap_err()
@@ -251,7 +265,11 @@ fn content_stays_until_its_last_version_and_the_users_release_it() {
         assert_eq!(peer.allocation(cid(0)).await.unwrap().claims().len(), 3);
 
         assert_eq!(
-            peer.view().remove("live", Some("2")).await.unwrap_err().status(),
+            peer.view()
+                .remove("live", Some("2"))
+                .await
+                .unwrap_err()
+                .status(),
             400
         );
         assert_eq!(peer.view().remove("live", None).await.unwrap().len(), 2);
@@ -313,7 +331,8 @@ fn undo_restores_a_removed_name_and_gives_a_released_version_to_the_users() {
         }
         sleep(mins(1)).await;
         assert!(
-            !sim.peer(1).view()
+            !sim.peer(1)
+                .view()
                 .restore_pin(cid(0), false)
                 .await
                 .unwrap()
@@ -369,7 +388,12 @@ fn undo_restores_a_version_whose_content_another_name_has_kept() {
             switch(&sim, name, n).await;
         }
         sleep(mins(1)).await;
-        let surplus = sim.peer(0).view().restore_pin(cid(0), false).await.unwrap_err();
+        let surplus = sim
+            .peer(0)
+            .view()
+            .restore_pin(cid(0), false)
+            .await
+            .unwrap_err();
         assert!(surplus.message.contains("nothing to restore"), "{surplus}");
         sim.peer(0).view().remove("live", None).await.unwrap();
         for n in [1, 2] {
@@ -387,7 +411,14 @@ fn peer_that_does_not_know_the_pinset_neither_reads_nor_publishes_names() {
         sim.crash(0).await;
         sim.clean_state(1).await;
         sim.start_all(&[1]).await;
-        assert!(sim.peer(1).file_layer().published_names().current("docs").await.is_err());
+        assert!(
+            sim.peer(1)
+                .file_layer()
+                .published_names()
+                .current("docs")
+                .await
+                .is_err()
+        );
         let refusal = publish(&sim, 1, "docs", 1, on(&[1])).await.unwrap_err();
         assert!(
             refusal.message.contains("has not received the pinset"),

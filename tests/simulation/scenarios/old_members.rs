@@ -2,7 +2,7 @@
 
 use cluster_compat::api::ClusterApi as _;
 use cluster_compat::api::acknowledgement::Notice;
-use cluster_compat::types::{Pin, HealthState};
+use cluster_compat::types::{HealthState, Pin};
 use tokio::time::sleep;
 
 use crate::harness::{Content, Sim, mins, on, replicas, simulate};

@@ -1,6 +1,6 @@
 //! After an outage the pins are spread as before, and repair leaves free space for new uploads.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{HealthState, PinOptions};
 use tokio::time::sleep;
 

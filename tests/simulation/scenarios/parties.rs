@@ -1,6 +1,8 @@
 //! No request of a restricted party changes what the users can do, see or restore.
 
-use cluster_compat::api::{Operations as _, Files as _, ClusterApi, NameApi as _, PinRequest, Publication, Requester};
+use cluster_compat::api::{
+    ClusterApi, Files as _, NameApi as _, Operations as _, PinRequest, Publication, Requester,
+};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::{Party, Pin, PinEdit, PinOptions};
@@ -96,7 +98,8 @@ fn restricted_parties_change_nothing_that_the_users_can_do_or_restore() {
             );
             assert!(lead.options.metadata.unwrap()["note"] == note);
             let version = Box::new(Pin::with_options(content.cid, on(&[0])));
-            peer.view().publish("site", None, Publication::Cid(version))
+            peer.view()
+                .publish("site", None, Publication::Cid(version))
                 .await
                 .unwrap();
             let third = peer.acting_for(Party::secret("c")).unwrap();

@@ -1,7 +1,7 @@
 //! What a peer does with its pinset in each situation: one row for a situation, and one column for
 //! an action.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{HealthState, PinOptions};
 use futures::TryStreamExt as _;

@@ -1,6 +1,6 @@
 //! Lost replicas are replaced, and repair neither loses content nor resurrects an unpinned CID.
 
-use cluster_compat::api::{Operations as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Operations as _};
 use cluster_compat::types::{HealthState, Pin, ProblemKind};
 use tokio::time::sleep;
 

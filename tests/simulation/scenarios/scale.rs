@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::{Operations as _, };
+use cluster_compat::api::Operations as _;
 use cluster_compat::types::HealthState;
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! Which parts a sharded pin keeps, and with which replication factors.
 
-use cluster_compat::api::{Files as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Files as _};
 use cluster_compat::types::{HealthState, Party, Pin, PinType};
 use ipld::adder::{MAX_INDEX_LINKS, index_nodes, leaf_pin};
 use tokio::time::sleep;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::{Operations as _, ClusterApi as _, Items};
+use cluster_compat::api::{ClusterApi as _, Items, Operations as _};
 use cluster_compat::types::{GlobalPinInfo, HealthState, PinOptions, TrackerStatus};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::sleep;
@@ -115,7 +115,12 @@ async fn backup_header(sim: &Sim) -> serde_json::Value {
 }
 
 async fn never_stored(sim: &Sim) -> usize {
-    sim.peer(ASKED).archive_state().await.unwrap().never_stored.len()
+    sim.peer(ASKED)
+        .archive_state()
+        .await
+        .unwrap()
+        .never_stored
+        .len()
 }
 
 /// Starts a cluster with one pin for every peer, and one whose content no allocated peer has.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_compat::api::{ ClusterApi as _};
+use cluster_compat::api::ClusterApi as _;
 use cluster_compat::types::HealthState;
 use tokio::time::sleep;
 

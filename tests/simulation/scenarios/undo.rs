@@ -1,6 +1,6 @@
 //! Removed and expired pins can be restored through any peer, within the configured limits.
 
-use cluster_compat::api::{Operations as _, Files as _, ClusterApi as _};
+use cluster_compat::api::{ClusterApi as _, Files as _, Operations as _};
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{
     Cid, ContentState, HealthProblem, Party, Pin, PinOptions, ProblemKind,
@@ -11,7 +11,8 @@ use tokio::time::sleep;
 use crate::harness::{Blocks, Sim, mins, on, secs, simulate};
 
 async fn removed(sim: &Sim, via: usize) -> Vec<Cid> {
-    sim.peer(via).view()
+    sim.peer(via)
+        .view()
         .removed_pins(None, false)
         .map_ok(|record| record.pin.cid)
         .try_collect()
@@ -36,7 +37,8 @@ fn recent_pins_are_restored_with_their_options_and_missing_content_is_reported()
             sleep(pause).await;
         }
         let restored: Vec<_> = sim
-            .peer(2).view()
+            .peer(2)
+            .view()
             .restore_pins(Duration::from_hours(1), false)
             .try_collect()
             .await
@@ -77,7 +79,11 @@ fn pin_that_is_restored_after_a_collection_counts_as_lost() {
             sleep(secs(5)).await;
             sim.ipfs.collect_garbage(1);
 
-            sim.peer(via).view().restore_pin(content.cid, false).await.unwrap();
+            sim.peer(via)
+                .view()
+                .restore_pin(content.cid, false)
+                .await
+                .unwrap();
             sleep(mins(10)).await;
             let summary = sim.peer(2).diagnose().await.unwrap().health;
             let is_loss = |problem: &HealthProblem| problem.kind == ProblemKind::PinsUnavailable;
@@ -96,7 +102,12 @@ fn corrupt_content_of_a_restored_pin_is_reported_as_missing() {
         let leaf = Blocks::only(sim.ipfs.shape(&content).n_blocks - 1);
         sim.ipfs.change_blocks(1, &content, leaf);
 
-        let restored = sim.peer(0).view().restore_pin(content.cid, false).await.unwrap();
+        let restored = sim
+            .peer(0)
+            .view()
+            .restore_pin(content.cid, false)
+            .await
+            .unwrap();
 
         assert_eq!(restored.content, ContentState::Missing);
     });
@@ -122,10 +133,16 @@ fn expired_pin_is_restored_without_its_expiry() {
             sim.ipfs.holders(&content).is_empty()
         })
         .await;
-        let restored = sim.peer(0).view().restore_pin(content.cid, false).await.unwrap();
+        let restored = sim
+            .peer(0)
+            .view()
+            .restore_pin(content.cid, false)
+            .await
+            .unwrap();
         assert!(restored.was_expired && restored.pin.options.expire_at.is_zero());
         assert_eq!(
-            sim.peer(0).view()
+            sim.peer(0)
+                .view()
                 .restore_pin(content.cid, false)
                 .await
                 .unwrap_err()
@@ -176,7 +193,8 @@ fn removed_pins_are_forgotten_on_request_and_beyond_the_limits() {
         }
         sleep(mins(2)).await;
         assert_eq!(
-            sim.peer(1).view()
+            sim.peer(1)
+                .view()
                 .restore_pin(contents[0].cid, false)
                 .await
                 .unwrap_err()
