@@ -41,7 +41,7 @@ pub use cluster_types::api::{
     PinRequest, Requester, Result, SpaceRemedy, Upload, is_no_space, no_space_message,
     split_reason, with_reason,
 };
-use cluster_types::{Cid, Id, ImportEvent, ImportOptions, NOT_UTF8, Pin, ReplicaCount, Why};
+use cluster_types::{Cid, Id, ImportEvent, ImportOptions, NOT_UTF8, ReplicaCount, Why};
 use futures::future;
 use futures::stream::{self, StreamExt};
 

@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 use cluster_types::{
-    AddParams, ChangedFolder, Cid, FolderMoment, FolderRequest, ImportOptions, NameVersion,
-    PathVersion, Pin, PublishedName, RemovedPath,
+    AddParams, ChangedFolder, FolderMoment, FolderRequest, ImportOptions, NameVersion, PathVersion,
+    Pin, PublishedName, RemovedPath,
 };
 
 use super::{Result, Upload};
