@@ -25,6 +25,11 @@ use super::{Guest, refused, refused_items};
 /// The multihash code of a CID that contains its block.
 const IDENTITY_HASH: u64 = 0;
 
+fn cids_in(text: &str) -> Vec<Cid> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
+    words.filter_map(|word| parse_cid(word).ok()).collect()
+}
+
 #[async_trait]
 #[outline_futures]
 impl ClusterApi for Guest {
@@ -85,12 +90,17 @@ impl ClusterApi for Guest {
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
-        let cid = self.0.resolve(path).await?;
-        let is_given = path
-            .split('/')
-            .any(|segment| parse_cid(segment).is_ok_and(|own| own == cid));
-        if cid.hash().code() != IDENTITY_HASH || is_given {
-            return Ok(cid);
+        // She can resolve paths in any DAG, and an error names the block at which the path ends.
+        let resolved = self.0.resolve(path).await;
+        let told = match &resolved {
+            Ok(cid) => vec![*cid],
+            Err(cause) => cids_in(&cause.message),
+        };
+
+        let given = cids_in(path);
+        let is_content = |cid: &Cid| cid.hash().code() == IDENTITY_HASH && !given.contains(cid);
+        if !told.iter().any(is_content) {
+            return resolved;
         }
 
         Err(Error::forbidden(format!(

@@ -93,3 +93,35 @@ async fn whole_list_of_a_guest_equals_its_first_page_in_every_order() {
         }
     }
 }
+
+#[tokio::test]
+async fn guest_learns_no_cid_that_contains_content_from_a_path() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = protected_peer(&daemon, embed);
+    start(&mut peer).await;
+    let anna = bearer(&peer, "name=anna&scope=own").await;
+
+    // In DAG-CBOR, these are `{"a": "tip"}` and `{"d": <a link to that>}`.
+    let inline =
+        |block: &[u8]| cid::Cid::new_v1(0x71, multihash::Multihash::wrap(0, block).unwrap());
+    let inner = inline(b"\xa1\x61a\x63tip");
+    let root = inline(&[b"\xa1\x61d\xd8\x2a\x4c\x00", &inner.to_bytes()[..]].concat());
+
+    let absent = format!("/pins/ipfs/{root}/d/absent");
+    let for_admin = call(&peer, "rest", &format!("POST {absent}"), ADMIN).await;
+    assert!(
+        for_admin.text().contains(&inner.to_string()),
+        "{}",
+        for_admin.text()
+    );
+
+    for line in [
+        format!("POST /pins/ipfs/{root}/d"),
+        format!("POST {absent}"),
+        format!("DELETE {absent}"),
+    ] {
+        let refused = call(&peer, "rest", &line, &anna).await;
+        assert_eq!(refused.status, 403, "{line}: {}", refused.text());
+        assert!(!refused.text().contains(&inner.to_string()), "{line}");
+    }
+}
