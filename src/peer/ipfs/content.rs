@@ -197,6 +197,9 @@ impl Content {
     fn reader(&self, caller: &Caller, path: &ContentPath, names_blocks: bool) -> Result<Reader> {
         let shared_as = caller.share.as_ref().map(|_| path.clone());
         let path = match &caller.share {
+            Some(share) if names_blocks || !share.covers(path) => {
+                return Err(Error::forbidden("a link can read only what it shares"));
+            }
             Some(share) if self.pins.get_local(&path.root)?.is_none() => share.stored_path(path),
             _ => path.clone(),
         };

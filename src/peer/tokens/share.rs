@@ -37,6 +37,11 @@ pub struct OpenShare {
 }
 
 impl OpenShare {
+    /// Returns whether a path is the shared one, or lies below it.
+    pub fn covers(&self, path: &ContentPath) -> bool {
+        path.root == self.path.root && path.segments.starts_with(&self.path.segments)
+    }
+
     /// Returns where to find a path below the shared one, if the pin of its root is gone.
     pub fn stored_path(&self, path: &ContentPath) -> ContentPath {
         let below = path.segments.strip_prefix(&self.path.segments[..]);
@@ -275,6 +280,20 @@ mod tests {
         assert!(share.belongs_to(&name_with(&[(9, 90), (8, 80)])));
         assert!(!share.belongs_to(&name_with(&[(3, 70), (2, 60)])));
         assert!(!share_to(&name_with(&[(1, 10)])).belongs_to(&name_with(&[(1, 20)])));
+    }
+
+    #[test]
+    fn share_covers_only_its_path_and_what_is_below() {
+        let path = |text: &str| parse_content_path(text).unwrap();
+        let share = OpenShare {
+            path: path("bafkqaaa/a"),
+            content: None,
+        };
+
+        assert!(share.covers(&path("bafkqaaa/a")) && share.covers(&path("bafkqaaa/a/b")));
+        for outside in ["bafkqaaa", "bafkqaaa/ab", "bafkqabtimvwgy3yk/a"] {
+            assert!(!share.covers(&path(outside)), "{outside}");
+        }
     }
 
     #[test]
