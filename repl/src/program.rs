@@ -226,7 +226,10 @@ async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String
         .map_err(|failure| match CommandError::from(failure) {
             CommandError::Message(text)
             | CommandError::Finding(text)
-            | CommandError::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
+            | CommandError::Usage(text) => {
+                let doing = format!("{}: ", ctl::CONNECTING);
+                text.trim_start_matches(&doing).to_owned()
+            }
             CommandError::OutputClosed | CommandError::Exit => String::new(),
         })
 }

@@ -62,6 +62,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base::task::Tasks;
 use cluster_config as config;
+use cluster_types::api::phrases::NO_REMOVAL;
 use cluster_types::{Cid, PeerId, Pin};
 use md5::{Digest, Md5};
 use net::Network;
@@ -116,9 +117,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const QUEUE_FULL: &str = "error batching item: batching max_queue_size reached. Too many \
     operations are waiting to be batched. Try increasing the max_queue_size or adjusting the \
     batching options";
-
-/// Error message for an attempt to remove a peer. Go: `consensus/crdt/consensus.go`.
-const NO_REMOVAL: &str = "crdt consensus component cannot remove peers";
 
 /// Arguments for [`Crdt::start`].
 pub struct CrdtArgs {

@@ -91,6 +91,9 @@ use self::request::Request;
 use self::upload::{add, publish, put};
 use crate::escape::quote;
 
+/// What Go says that it was doing if it cannot create its client.
+pub const CONNECTING: &str = "creating configs";
+
 /// How long a peer may take to show that the address in `CLUSTER_HOST` is its own.
 const HOST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -390,7 +393,7 @@ async fn connect_with(
     };
     let client = RestClient::with_hosts(options, hosts)
         .await
-        .map_err(|error| Failure::new("creating configs", error))?;
+        .map_err(|error| Failure::new(CONNECTING, error))?;
 
     match token.as_str() {
         "" => Ok(client),

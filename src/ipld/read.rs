@@ -26,7 +26,7 @@ pub mod walk;
 pub mod zip;
 
 use cluster_types::Cid;
-use cluster_types::api::phrases::NO_LINK;
+use cluster_types::api::phrases::{DENYLISTED, NO_LINK};
 use cluster_types::go::quote::quote_name;
 use cluster_types::rpc::Failure;
 
@@ -57,7 +57,7 @@ pub enum Error {
     OutOfScope(Cid),
     /// The [`Filter`] refuses the content. The message does not name the rule, because a double
     /// hash is meant to hide its content.
-    #[error("this content is blocked by the gateway's denylist")]
+    #[error("this content is {DENYLISTED}")]
     Denied,
     /// The program is stopping.
     #[error("the node is stopping")]

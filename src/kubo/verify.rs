@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use cluster_types::api::failure::UNOBSERVED;
 use cluster_types::api::is_no_space;
+use cluster_types::api::phrases::DENYLISTED;
 use cluster_types::{Cid, Pin, TrackerStatus};
 use tokio::time::Instant;
 use tracing::warn;
@@ -22,10 +23,7 @@ use super::{Client, Error, IpfsPinStatus};
 pub(super) const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Parts of the messages with which a daemon refuses a CID because of a denylist.
-const DENIAL_ERRORS: [&str; 2] = [
-    "blocked and cannot be provided",
-    "blocked by the gateway's denylist",
-];
+const DENIAL_ERRORS: [&str; 2] = ["blocked and cannot be provided", DENYLISTED];
 
 /// Parts of the messages with which a daemon refuses a CID because of its hash.
 const REFUSED_HASH_ERRORS: [&str; 3] = ["insecure hash", "digest too", "hashes must be"];

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest as _};
+use cluster_types::api::space::NOT_ENOUGH_PEERS;
 use cluster_types::{Cid, Metric, PeerId};
 use tracing::{debug, error};
 
@@ -30,7 +31,7 @@ pub enum Error {
     },
     /// Too few peers are available to reach the minimum replication factor.
     #[error(
-        "not enough peers to allocate CID. Needed at least: {needed}. Wanted at most: {wanted}. \
+        "{NOT_ENOUGH_PEERS}. Needed at least: {needed}. Wanted at most: {wanted}. \
          Available candidates: {available}. See logs for more info."
     )]
     NotEnough {

@@ -39,6 +39,7 @@ pub mod sync_state;
 pub mod tokens;
 pub mod wal;
 
+use cluster_types::api::phrases::OF_DATABASE;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -156,13 +157,13 @@ pub enum Error {
         map_size_bytes: u64,
     },
     /// A write failed because the disk is, or may be, full.
-    #[error("database: {0}")]
+    #[error("{OF_DATABASE}{0}")]
     DiskFull(String),
     /// Any other database error.
-    #[error("database: {0}")]
+    #[error("{OF_DATABASE}{0}")]
     Database(String),
     /// A stored row cannot be decoded.
-    #[error("database: damaged row in table {table}: {message}")]
+    #[error("{OF_DATABASE}damaged row in table {table}: {message}")]
     Damaged {
         /// The name of the row's table.
         table: &'static str,

@@ -40,15 +40,25 @@ pub const OPEN_API: &str = "this API accepts requests without credentials, so a 
     the token; set basic_auth_credentials or require_token for each API that others can reach, or \
     give them only the port of api.remote.listen_multiaddress";
 
+/// The embedded node's error for content on a denylist. It crosses Kubo's API.
+pub const DENYLISTED: &str = "blocked by the gateway's denylist";
+
+/// The start of the errors of a peer's own database.
+pub const OF_DATABASE: &str = "database: ";
+
+/// The error of a CRDT peer that is asked to remove a peer that is not offline. Go:
+/// `consensus/crdt/consensus.go`.
+pub const NO_REMOVAL: &str = "crdt consensus component cannot remove peers";
+
+/// The starts of the errors of a call to a member that cannot be reached.
+pub const FAILED_TO_DIAL: &str = "failed to dial";
+pub const FAILED_TO_OPEN: &str = "failed to open stream";
+pub const NO_ROUTE: &str = "routing: not found";
+
 /// Returns whether the error in the row of a member says that it could not be reached at all.
 pub fn is_unreachable(error: &str) -> bool {
-    [
-        "failed to dial",
-        "failed to open stream",
-        "routing: not found",
-    ]
-    .iter()
-    .any(|start| error.starts_with(start))
+    let starts = [FAILED_TO_DIAL, FAILED_TO_OPEN, NO_ROUTE];
+    starts.iter().any(|start| error.starts_with(start))
 }
 
 /// Returns whether an error says that a list lacks only the rows of unreachable members.

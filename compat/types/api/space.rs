@@ -1,6 +1,7 @@
 //! The error for a cluster without space, and the advice on how to get some. All APIs and the
 //! health summary use it.
 
+use super::phrases::OF_DATABASE;
 use crate::model::{HealthPeer, HealthSummary};
 
 /// Prefix of the error of a request that has failed for lack of storage space.
@@ -34,7 +35,7 @@ const NEARLY_FULL_DIVISOR: u64 = 10;
 pub fn is_no_space(message: &str) -> bool {
     let message = message.to_ascii_lowercase();
     // The errors of a peer's own database have other remedies, and say whether a write was applied.
-    !message.contains("database: ") && SIGNS.iter().any(|sign| message.contains(sign))
+    !message.contains(OF_DATABASE) && SIGNS.iter().any(|sign| message.contains(sign))
 }
 
 /// What makes room on a full peer.

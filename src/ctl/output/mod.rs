@@ -16,6 +16,7 @@ use args::exit;
 use args::table::Run;
 use cluster_api::{is_no_space, split_reason};
 use cluster_client::{self as client, ErrorKind, TransportFailure, WaitError};
+use cluster_types::api::phrases::NO_REMOVAL;
 use cluster_types::go::json;
 use cluster_types::go::time::Time;
 use cluster_types::text::{multiline, one_line};
@@ -109,11 +110,7 @@ enum Destination<'a> {
 const PLAIN_PORT_ADVICE: &str = "This port does not use TLS. Credentials imply --https; add \
     --force-http to send them unencrypted. Also remove --https or https:// if you gave them.";
 
-/// The error with which a CRDT peer refuses to remove a peer that is not offline. Go:
-/// `consensus/crdt/consensus.go`.
-const NO_REMOVAL_ERROR: &str = "crdt consensus component cannot remove peers";
-
-/// The advice that follows [`NO_REMOVAL_ERROR`].
+/// The advice that follows [`NO_REMOVAL`].
 const NO_REMOVAL_ADVICE: &str = "Stop the peer, and try again when \"peers ls\" shows it as \
     missing (after 30 seconds by default). If it is not listed at all, nothing is left to \
     remove.";
@@ -570,7 +567,7 @@ fn print_call_advice(error: &client::Error) {
     if error.kind == ErrorKind::Transport(TransportFailure::PlainPort) {
         print_error_line(PLAIN_PORT_ADVICE);
     }
-    if error.message == NO_REMOVAL_ERROR {
+    if error.message == NO_REMOVAL {
         print_error_line(NO_REMOVAL_ADVICE);
     }
 }

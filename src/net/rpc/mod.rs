@@ -28,6 +28,7 @@ mod server;
 mod tests;
 mod traced;
 
+use cluster_types::api::phrases::{FAILED_TO_DIAL, FAILED_TO_OPEN, NO_ROUTE};
 use std::time::Duration;
 
 pub use wire::encoding::Failure;
@@ -74,13 +75,13 @@ pub enum Error {
     #[error("{0}")]
     Authorization(String),
     /// The remote peer could not be dialled.
-    #[error("failed to dial: {0}")]
+    #[error("{FAILED_TO_DIAL}: {0}")]
     Dial(crate::Error),
     /// No address of the remote peer is known. Go: `routing.ErrNotFound`.
-    #[error("routing: not found")]
+    #[error("{NO_ROUTE}")]
     Unknown,
     /// A stream to the remote peer could not be opened.
-    #[error("failed to open stream: {0}")]
+    #[error("{FAILED_TO_OPEN}: {0}")]
     Open(crate::Error),
     /// The call timed out.
     #[error("context deadline exceeded")]
