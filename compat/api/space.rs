@@ -16,7 +16,6 @@ pub async fn explain(api: &dyn ClusterApi, error: &mut Error) {
         return;
     }
 
-    // A guest's view refuses this, so its advice names no peer.
     let report = async { api.operations()?.diagnose().await };
     let health = report.await.ok().map(|report| report.health);
     let is_for_lack_of_space = is_certain

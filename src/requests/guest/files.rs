@@ -91,9 +91,8 @@ impl Files for Guest {
         refused()
     }
 
-    /// A guest does not learn which sites and gateways the peer serves.
     fn public_hosts(&self) -> PublicHosts {
-        PublicHosts::default()
+        self.0.view().public_hosts()
     }
 
     async fn content_stat(&self, path: &ContentPath) -> Result<ContentEntry> {
