@@ -189,8 +189,10 @@ impl RestClient {
 
     /// Makes the client authenticate with a bearer token instead of a user name and password.
     pub fn with_token(mut self, token: &str) -> std::result::Result<Self, SetupError> {
-        let mut value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes())
-            .map_err(|_| SetupError::Unsendable("token"))?;
+        // No token has other characters, so these have been pasted with it, such as a curly quote.
+        let value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes()).ok();
+        let value = value.filter(|_| token.is_ascii());
+        let mut value = value.ok_or(SetupError::Unsendable("token"))?;
         value.set_sensitive(true);
         self.authorization = Some(value);
         Ok(self)

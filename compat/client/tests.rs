@@ -389,3 +389,14 @@ async fn why_falls_back_to_other_calls_if_route_is_missing() {
         (1, TrackerStatus::PINNED)
     );
 }
+
+#[tokio::test]
+async fn token_with_a_pasted_character_is_refused() {
+    let client = RestClient::new(Options::default()).await.unwrap();
+
+    for token in ["abc\u{201d}", "\u{a0}abc", "abc\u{200b}", "abc\n"] {
+        let refusal = client.clone().with_token(token).unwrap_err();
+        assert_eq!(refusal.to_string(), "the token cannot be sent in a header");
+    }
+    assert!(client.with_token("abc").is_ok());
+}
