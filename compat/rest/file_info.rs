@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::{Error, Items};
+use cluster_api::Error;
 use cluster_http::respond;
 use cluster_types::go::quote::quote;
 use cluster_types::{
@@ -38,7 +38,7 @@ pub(super) async fn list(call: Call) -> Answer {
     }
 
     if let Some(pages) = api.every_page(&query) {
-        return Ok(page_response(items_of(pages), None).await);
+        return list_of(pages).await;
     }
 
     query.pins.limit = Some(PAGE_PINS);
@@ -57,7 +57,7 @@ pub(super) async fn list(call: Call) -> Answer {
             Ok::<_, Error>(Some((page.items, next)))
         }
     });
-    Ok(page_response(items_of(pages), None).await)
+    list_of(pages).await
 }
 
 async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
@@ -81,14 +81,21 @@ async fn of_cids(call: &Call, query: &FileQuery) -> Answer {
         let api = Arc::clone(&api);
         async move { api.files_of(cids).await }
     });
-    Ok(page_response(items_of(batches), None).await)
+    list_of(batches).await
 }
 
-fn items_of(
+async fn list_of(
     pages: impl Stream<Item = Result<Vec<FilePin>, Error>> + Send + 'static,
-) -> Items<FilePin> {
-    let pages = pages.map_ok(|page| stream::iter(page).map(Ok));
-    pages.try_flatten().boxed()
+) -> Answer {
+    let mut pages = pages.fuse().boxed();
+    // A list fails with 500, but a cluster that knows no files must respond as a Go peer does.
+    let first = match pages.next().await {
+        Some(Err(error)) if error.is_not_found() => return Err(error.into()),
+        first => stream::iter(first),
+    };
+
+    let items = first.chain(pages).map_ok(|page| stream::iter(page).map(Ok));
+    Ok(page_response(items.try_flatten().boxed(), None).await)
 }
 
 /// Handles `GET /files/{hash}`: returns one pin with its size, kind and file name.
