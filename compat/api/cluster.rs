@@ -123,7 +123,7 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// [`MAX_PAGE_PINS`](cluster_types::MAX_PAGE_PINS).
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>>;
 
-    /// Returns the pin of `cid`, or [`Error::not_found`].
+    /// Returns the pin of `cid`, or [`Error::not_found`](crate::Error::not_found).
     async fn allocation(&self, cid: Cid) -> Result<Pin>;
 
     /// Like [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never

@@ -4,7 +4,7 @@
 //! the next word, other flags are skipped, and a command name descends one level. The script then
 //! offers the commands of that level, its flags if the word starts with a dash, or file names. If
 //! the program can complete flag values, pins and peers, the script gets them from
-//! `PROGRAM completion values LINE`; see [`offers`](super::offers).
+//! `PROGRAM completion values LINE`; see `cluster_repl::offers`.
 
 use super::declare::accepting_empty;
 use super::exit::Failure;

@@ -1,6 +1,6 @@
 //! What people type by habit from other tools.
 //!
-//! - [`spelling`] accepts other ways to write flags that exist, such as `-rQ`.
+//! - `spelling` accepts other ways to write flags that exist, such as `-rQ`.
 //! - [`hints`] names the right command or flag for one that does not exist, from [`vocabulary`].
 //!
 //! Neither changes the meaning of a line that the Go implementation accepts.

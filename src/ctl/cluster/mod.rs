@@ -2,12 +2,12 @@
 //!
 //! | module | commands |
 //! | --- | --- |
-//! | [`peers`] | `id`, `version`, `peers ls`, `peers rm`, `peers admit` |
-//! | [`health`], [`graph`], [`summary`] | most `health` commands, `ipfs gc` |
-//! | [`activity`], [`events`] | `activity`, `events` |
-//! | [`mfs`] | `ipfs restore-mfs` |
-//! | [`space`] | `du` |
-//! | [`tokens`] | `token create`, `token ls`, `token quota`, `token revoke` |
+//! | `peers` | `id`, `version`, `peers ls`, `peers rm`, `peers admit` |
+//! | `health`, `graph`, [`summary`] | most `health` commands, `ipfs gc` |
+//! | `activity`, `events` | `activity`, `events` |
+//! | `mfs` | `ipfs restore-mfs` |
+//! | `space` | `du` |
+//! | `tokens` | `token create`, `token ls`, `token quota`, `token revoke` |
 
 pub(super) mod activity;
 pub(super) mod events;

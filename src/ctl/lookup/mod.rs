@@ -4,7 +4,7 @@
 //! names with IDs. For output, [`labels`] finds the name to show for a pin. The shell uses the same
 //! lookups.
 //!
-//! [`find`] is the command that searches pins. [`spellings`] lets a name match in either of
+//! `find` is the command that searches pins. `spellings` lets a name match in either of
 //! Unicode's normal forms.
 
 pub(crate) mod find;

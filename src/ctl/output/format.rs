@@ -42,8 +42,8 @@ pub trait Text {
 }
 
 /// A buffer for text output that escapes all control characters, including line feeds. Names and
-/// errors can therefore neither control a terminal nor forge a line. Only [`Lines::line`] and
-/// [`Lines::end_line`] end a line.
+/// errors can therefore neither control a terminal nor forge a line. Only `Lines::line` and
+/// `Lines::end_line` end a line.
 #[derive(Default)]
 pub struct Lines {
     text: String,

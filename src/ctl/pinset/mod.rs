@@ -2,15 +2,15 @@
 //!
 //! | module | commands |
 //! | --- | --- |
-//! | [`pin`] | `pin add`, `pin rm`, `pin update`, `pin edit`, `pin ls` |
-//! | [`removed`] | `pin removed`, `pin restore`, `pin forget` |
-//! | [`status`], [`empty_list`] | `status`, `recover`, `sync` |
-//! | [`why`], [`backup`] | `why`, `backup` |
+//! | `pin` | `pin add`, `pin rm`, `pin update`, `pin edit`, `pin ls` |
+//! | `removed` | `pin removed`, `pin restore`, `pin forget` |
+//! | `status`, `empty_list` | `status`, `recover`, `sync` |
+//! | [`why`], `backup` | `why`, `backup` |
 //! | [`owners`] | the owners in `ls`, `pin release` |
-//! | [`hand_over`] | `pin hand-over` |
-//! | [`file_info`] | the file details of `pin ls` |
+//! | `hand_over` | `pin hand-over` |
+//! | `file_info` | the file details of `pin ls` |
 //!
-//! [`query`] and [`wait`] implement flags that several commands share.
+//! `query` and `wait` implement flags that several commands share.
 
 pub(super) mod backup;
 mod empty_list;

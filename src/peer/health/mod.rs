@@ -153,7 +153,7 @@ impl Health {
         adopted.examples.into_iter().map(at_risk).collect()
     }
 
-    /// Returns the cluster's health. Waits at most [`COLD_WAIT`] for other members.
+    /// Returns the cluster's health. Waits at most `COLD_WAIT` for other members.
     pub async fn diagnose(self: &Arc<Self>) -> Result<HealthReport> {
         self.placement.membership().refresh().await;
         let asked = self.peers_to_ask();

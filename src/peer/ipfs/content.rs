@@ -1,4 +1,4 @@
-//! Serves stored content to clients of the REST API. A [`Reader`] assembles it from the blocks that
+//! Serves stored content to clients of the REST API. A `Reader` assembles it from the blocks that
 //! [`Holders`] finds.
 
 use std::sync::{Arc, OnceLock};

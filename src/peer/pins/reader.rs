@@ -78,7 +78,7 @@ impl PinReader {
         self.consensus.pinset().stored(cid).map_err(Error::internal)
     }
 
-    /// Reads a pin like [`Self::get_current`], after also committing a write of the CID that waits
+    /// Reads a pin like `get_current`, after also committing a write of the CID that waits
     /// in a CRDT batch.
     pub async fn get_fresh(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.consensus
@@ -115,7 +115,7 @@ impl PinReader {
             .boxed()
     }
 
-    /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
+    /// Reads a pin like `get_current`, but fails if the pin does not exist.
     pub async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
         Ok(self
             .get_current(cid)

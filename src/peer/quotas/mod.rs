@@ -6,9 +6,9 @@
 //! ```
 //!
 //! Invariants:
-//! - A byte is counted before it is stored: by a [`Reservation`] while it arrives, by a [`Hold`]
+//! - A byte is counted before it is stored: by a `Reservation` while it arrives, by a [`Hold`]
 //!   while its claim is written, and then by that claim.
-//! - A byte that stops counting is counted as [garbage], until a collection.
+//! - A byte that stops counting is counted as `garbage`, until a collection.
 //! - The accounts are derived from the pinset, and are kept only for guests with a quota.
 
 mod account;
