@@ -12,7 +12,7 @@ use cluster_types::{
 };
 use serde::Serialize;
 
-use crate::{Items, NameApi, Result};
+use crate::{Items, NameApi, Result, TrashApi, TreeApi};
 
 /// The host names under which a peer's gateway serves content to the public.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -31,6 +31,12 @@ pub struct PublicHosts {
 pub trait Files: Send + Sync {
     /// Returns the operations on published names and folders.
     fn names(&self) -> Result<Arc<dyn NameApi>>;
+
+    /// Returns the operations on files by their paths.
+    fn tree(&self) -> Result<Arc<dyn TreeApi>>;
+
+    /// Returns the operations on the trash.
+    fn trash(&self) -> Result<Arc<dyn TrashApi>>;
 
     /// Returns the host names under which this peer serves content.
     fn public_hosts(&self) -> PublicHosts;

@@ -33,6 +33,7 @@ mod session;
 pub mod space;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod tree;
 
 pub use cluster_types::api::{
     CONTENT_DENIED, Code, DaemonResponse, Entry, EntryKind, Error, Existing, FAILURE_HEADER,
@@ -52,6 +53,7 @@ pub use self::files::{Files, PublicHosts};
 pub use self::names::{FolderUpload, NameApi, Publication};
 pub use self::operations::{EventFeed, Operations};
 pub use self::session::{Access, Limit, Session};
+pub use self::tree::{TrashApi, TreeApi};
 
 /// Strips the appended causes from the error messages of an add request, because the Go
 /// implementation sends none.

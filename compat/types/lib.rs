@@ -32,6 +32,7 @@ pub mod headers;
 pub mod model;
 pub mod rpc;
 pub mod sort;
+pub mod spellings;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod text;

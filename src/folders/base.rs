@@ -85,7 +85,7 @@ impl Job<'_> {
         let version = match self.merge_heads(folder, &heads).await {
             Ok(merged) => self.commit(folder, merged).await?.0,
             Err(cause) => {
-                warn!(target: "cluster", "the versions of {} are merged later: {cause}", self.name);
+                warn!(target: "cluster", "the versions of {} are merged later: {cause}", self.id);
                 progress = Progress::Waiting;
 
                 let writer = self.host.writer();
@@ -126,7 +126,7 @@ impl Job<'_> {
         if !version.was_stored() && !self.host.has_replicas(cid, Need::Acknowledged).await {
             return Err(Error::refusal(format!(
                 "version {number} of {} is not stored yet; `why {cid}` explains the delay",
-                self.name
+                self.id
             )));
         }
 
@@ -147,32 +147,32 @@ impl Job<'_> {
         let latest = directories.last().or(heads.last());
         let latest = latest.ok_or_else(|| Error::absent("the folder has no version"))?;
 
-        let states: Vec<State> = directories.iter().map(|it| State::of(it)).collect();
+        let mut states: Vec<State> = directories.iter().map(|it| State::of(it)).collect();
+        for (seen, files) in self.deletions(folder).await? {
+            for state in states.iter_mut().filter(|it| !it.seen.contains(&seen)) {
+                state.cid = self.without_files(state.cid, &files).await?;
+            }
+        }
+
         let known = self.known_states(folder).await?;
         let merged = self.merge_states(&known, &states, 0).await?;
         let root = self.editor.item(merged.unwrap_or(latest.cid)).await?;
 
         let vectors = heads.iter().map(|head| &head.seen);
         let seen = vectors.fold(VersionVector::default(), VersionVector::join);
-        Ok(NewVersion::after(latest, root, seen))
+        Ok(NewVersion::after(folder, latest, root, seen).with_parents(heads))
     }
 
-    /// Returns the versions, and the complete ones in packs, in the order of their stamps.
+    /// Returns the versions, and the released ones that are kept whole, in the order of their stamps.
     async fn known_states(&self, folder: &Folder) -> Result<Vec<State>> {
         let mut states: Vec<State> = folder.versions.iter().map(State::of).collect();
-        for pack in &folder.packs {
-            if !self.is_available(pack.cid).await? {
-                continue;
-            }
-
-            for entry in self.read_pack(pack).await? {
-                states.extend(entry.seen.map(|seen| State {
-                    stamp: entry.from,
-                    seen,
-                    cid: entry.tree.cid,
-                    was_stored: true,
-                }));
-            }
+        for ancestor in self.ancestors_of(folder).await? {
+            states.push(State {
+                stamp: ancestor.stop.stamp,
+                seen: ancestor.seen,
+                cid: ancestor.cid,
+                was_stored: true,
+            });
         }
         states.sort_by_key(|state| (state.stamp, state.cid));
         Ok(states)
@@ -235,11 +235,30 @@ impl Job<'_> {
         }
     }
 
+    /// Returns whether the content of a pin is lost. Fails if only an offline peer may have it.
+    pub(crate) async fn is_lost(&self, cid: Cid) -> Result<bool> {
+        self.editor.source().record_progress();
+        match self.editor.source().block(cid).await {
+            Ok(_) => Ok(false),
+            Err(read::Error::NotFound(_)) if !self.host.may_return(cid) => Ok(true),
+            Err(cause) => Err(cause.into()),
+        }
+    }
+
+    /// Returns the root of a version. A publication can be of any kind, and then has no known size.
+    pub(crate) async fn root_item(&self, cid: Cid) -> Result<Item> {
+        if self.editor.is_directory(cid).await? {
+            Ok(self.editor.item(cid).await?)
+        } else {
+            Ok(Item { cid, tsize: 0 })
+        }
+    }
+
     pub(crate) async fn root_of(&self, version: &Version) -> Result<Item> {
         if !self.editor.is_directory(version.cid).await? {
             return Err(Error::refusal(format!(
                 "{} is a published file, and not a folder",
-                self.name
+                self.id
             )));
         }
         Ok(self.editor.item(version.cid).await?)

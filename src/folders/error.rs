@@ -20,6 +20,10 @@ impl Error {
         Self::Api(api::Error::bad_request(message))
     }
 
+    pub(crate) fn changed(message: impl Display) -> Self {
+        Self::Api(api::Error::new(api::Code::Changed, message))
+    }
+
     pub(crate) fn absent(message: impl Display) -> Self {
         Self::Api(api::Error::absent(message))
     }

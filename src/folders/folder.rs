@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use cluster_types::go::time::Time;
 use cluster_types::{
     Cid, Claim, DEFAULT_KEEP, FolderHold, LINEAGE_KEY, Lineage, MAX_KEEP, Party, PeerId, Pin,
-    PinOptions, VersionClaim, VersionVector,
+    PinOptions, Title, VersionClaim, VersionVector,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::packs::PackEntry;
+use crate::journal::{Kind, Stop};
 
 /// The one writer of all whole publications and rollbacks. Of two concurrent ones, the later
 /// therefore replaces the other.
@@ -97,6 +97,30 @@ impl Version {
         self.claim.as_ref().is_some_and(|it| it.stamp > it.id)
     }
 
+    pub(crate) const fn stop(&self) -> Stop {
+        Stop {
+            stamp: self.stamp,
+            number: self.number,
+        }
+    }
+
+    /// Returns the stamps of the versions that it was made from, if they are recorded.
+    pub fn parents(&self) -> &[u64] {
+        self.lineage.as_ref().map_or(&[], |it| &it.parents)
+    }
+
+    /// Returns the kind of the entry that leads here from one of its parents, if the journal has none.
+    pub(crate) fn kind(&self) -> Kind {
+        let has_events = self.lineage.as_ref().is_some_and(|it| it.has_events);
+        match (&self.claim, self.parents().len()) {
+            (_, 1) if self.is_change() && !has_events => Kind::Change,
+            (_, 2..) if self.is_change() => Kind::Merge,
+            _ if self.is_change() => Kind::Inferred,
+            (Some(claim), _) if self.is_rollback() => Kind::Rollback(claim.id),
+            _ => Kind::Publication,
+        }
+    }
+
     /// Returns whether all content of the version is known to have been stored.
     pub(crate) fn was_stored(&self) -> bool {
         self.is_change() || self.is_active()
@@ -123,12 +147,20 @@ impl Version {
     }
 }
 
-/// The pin of the files that were removed or replaced on one day, and whose versions have gone.
+/// A pin with the history of one day: a segment of the journal, or a pack of release 0.4.0.
 #[derive(Debug, Clone)]
-pub(crate) struct Pack {
+pub(crate) struct DayPin {
     pub(crate) cid: Cid,
     pub(crate) day: u64,
+    pub(crate) hold: FolderHold,
     pub(crate) placement: Placement,
+}
+
+/// A released version that is kept whole, because a merge may need it.
+pub(crate) struct Ancestor {
+    pub(crate) stop: Stop,
+    pub(crate) seen: VersionVector,
+    pub(crate) cid: Cid,
 }
 
 /// A folder, or a published name that may become one.
@@ -136,14 +168,16 @@ pub(crate) struct Pack {
 pub struct Folder {
     /// In the order of their stamps.
     pub versions: Vec<Version>,
-    pub(crate) packs: Vec<Pack>,
+    pub(crate) journal: Vec<DayPin>,
+    pub(crate) packs: Vec<DayPin>,
+    id: String,
 }
 
 impl Folder {
-    /// Finds the folder `name` among some pins.
+    /// Finds the folder with the ID `name` among some pins.
     pub fn of(name: &str, pins: &[Pin]) -> Self {
         let mut versions: BTreeMap<(u64, Cid), Version> = BTreeMap::new();
-        let mut packs = Vec::new();
+        let mut days = Vec::new();
         for pin in pins {
             for stored in pin.claims().into_iter().filter(|it| !it.is_given_up()) {
                 let claim = VersionClaim::of(&stored.party, &pin.cid).filter(|it| it.name == name);
@@ -151,10 +185,14 @@ impl Folder {
                 let stamp = match (&claim, hold) {
                     (Some(claim), _) => claim.stamp,
                     (None, Some((_, FolderHold::Version(stamp)))) => stamp,
-                    (None, Some((_, FolderHold::History(day)))) => {
-                        packs.push(Pack {
+                    (
+                        None,
+                        Some((_, hold @ (FolderHold::History(day) | FolderHold::Journal(day)))),
+                    ) => {
+                        days.push(DayPin {
                             cid: pin.cid,
                             day,
+                            hold,
                             placement: Placement::of(&stored),
                         });
                         continue;
@@ -174,7 +212,60 @@ impl Folder {
                 versions[at].seen = presumed_descent(&versions[at], &versions[..at]);
             }
         }
-        Self { versions, packs }
+
+        let is_pack = |pin: &DayPin| matches!(pin.hold, FolderHold::History(_));
+        let (packs, journal) = days.into_iter().partition(is_pack);
+        Self {
+            versions,
+            journal,
+            packs,
+            id: name.to_owned(),
+        }
+    }
+
+    fn records(&self) -> impl Iterator<Item = &Lineage> {
+        let named = self.versions.iter().filter(|it| it.claim.is_some());
+        named.filter_map(|it| it.lineage.as_ref())
+    }
+
+    /// Returns the last name that the folder was given, if any.
+    pub fn title(&self) -> Option<&Title> {
+        self.records().filter_map(|it| it.title.as_ref()).max()
+    }
+
+    /// Returns the name that the folder asks for.
+    pub fn name(&self) -> &str {
+        self.title().map_or(&self.id, |title| &title.name)
+    }
+
+    /// Returns the stamp of the first version, unless release 0.4.0 has released that.
+    pub fn born(&self) -> Option<u64> {
+        let claims = self.versions.iter().filter_map(|it| it.claim.as_ref());
+        let first = claims.filter(|claim| claim.number == 1);
+        let first = first.map(|claim| claim.stamp.min(claim.id));
+        self.records().filter_map(|it| it.born).chain(first).min()
+    }
+
+    /// Returns the record of a new version with what it takes over from all others.
+    pub(crate) fn next_record(&self) -> Lineage {
+        let mut lineage = Lineage::default();
+        lineage.title = self.title().cloned();
+        lineage.born = self.born();
+        lineage
+    }
+
+    /// Returns the versions that history is made of. A publication that never took effect is none.
+    pub(crate) fn stored(&self) -> Vec<&Version> {
+        let is_parent = |own: &Version| {
+            let mut later = self.versions.iter().filter(|it| it.was_stored());
+            later.any(|it| it.parents().contains(&own.stamp))
+        };
+
+        // A version has two pins while a deletion replaces it.
+        let mut stored: Vec<&Version> = self.versions.iter().collect();
+        stored.retain(|it| it.was_stored() || is_parent(it));
+        stored.dedup_by_key(|it| it.stamp);
+        stored
     }
 
     /// Returns whether the name has ever been changed as a folder.
@@ -217,8 +308,8 @@ impl Folder {
         self.is_folder() && heads.iter().any(|head| head.lineage.is_none())
     }
 
-    /// Takes the witnesses from packs, if the other side of a split has thinned them.
-    pub(crate) fn use_packed_witnesses(&mut self, packed: &[PackEntry]) {
+    /// Takes the witnesses from the kept ancestors, if the other side of a split has thinned them.
+    pub(crate) fn use_released_witnesses(&mut self, ancestors: &[Ancestor]) {
         for at in 0..self.versions.len() {
             let version = &self.versions[at];
             if version.lineage.is_some() {
@@ -229,13 +320,13 @@ impl Folder {
             let is_parent = |number: u64| version.number.checked_sub(1) == Some(number);
             let has_witness =
                 version.is_rollback() || earlier.iter().any(|it| is_parent(it.number));
-            let of_packs = packed
+            let of_ancestors = ancestors
                 .iter()
-                .filter(|entry| is_parent(entry.number) && entry.from < version.stamp)
-                .filter_map(|entry| entry.seen.clone())
+                .filter(|it| is_parent(it.stop.number) && it.stop.stamp < version.stamp)
+                .map(|it| it.seen.clone())
                 .reduce(|a, b| a.meet(&b));
 
-            self.versions[at].seen = match of_packs {
+            self.versions[at].seen = match of_ancestors {
                 Some(mut seen) if !has_witness => {
                     seen.advance(PUBLISHER, version.stamp);
                     seen
@@ -261,7 +352,9 @@ impl Folder {
 
     /// Returns the record of a whole publication or a rollback, which replaces all present versions.
     pub fn replacement(&self, stamp: u64, keep: Option<u32>) -> Lineage {
-        let mut lineage = Lineage::default();
+        let heads = heads_among(self.stored());
+        let mut lineage = self.next_record();
+        lineage.parents = heads.iter().map(|head| head.stamp).collect();
         lineage.stamp = stamp;
         lineage.keep = keep.or_else(|| self.keep());
         lineage.seen = join(&self.versions);
@@ -273,10 +366,10 @@ impl Folder {
     pub fn holds(&self, name: &str) -> Vec<(Cid, Party)> {
         let of_versions = self.versions.iter();
         let of_versions = of_versions.map(|it| (it.cid, FolderHold::Version(it.stamp)));
-        let of_packs = self.packs.iter();
-        let of_packs = of_packs.map(|it| (it.cid, FolderHold::History(it.day)));
+        let of_days = self.packs.iter().chain(&self.journal);
+        let of_days = of_days.map(|it| (it.cid, it.hold));
 
-        let holds = of_versions.chain(of_packs);
+        let holds = of_versions.chain(of_days);
         holds.map(|(cid, hold)| (cid, hold.party(name))).collect()
     }
 }
@@ -290,7 +383,8 @@ pub(crate) fn heads_among(versions: Vec<&Version>) -> Vec<&Version> {
 }
 
 /// Returns the options of the claims of a version.
-pub(crate) fn options_of(name: &str, lineage: &Lineage) -> PinOptions {
+pub(crate) fn options_of(id: &str, lineage: &Lineage) -> PinOptions {
+    let name = lineage.title.as_ref().map_or(id, |title| &title.name);
     PinOptions {
         name: format!("{name}@{}", lineage.number),
         metadata: Some([(LINEAGE_KEY.to_owned(), lineage.to_text())].into()),
@@ -298,7 +392,8 @@ pub(crate) fn options_of(name: &str, lineage: &Lineage) -> PinOptions {
     }
 }
 
-pub(crate) fn time_of(stamp: u64) -> Time {
+/// Converts Unix microseconds to a time in whole seconds.
+pub fn time_of(stamp: u64) -> Time {
     Time::from_unix(i64::try_from(stamp / 1_000_000).unwrap_or(0), 0)
 }
 

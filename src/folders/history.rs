@@ -1,186 +1,376 @@
-//! Finds what a path has had, in the versions of a folder and in its packs.
+//! Lists the versions of a file, and dates the entries of a directory.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cluster_types::go::time::Time;
 use cluster_types::{Cid, ContentPath, PathState};
-use ipld::edit::Item;
 
 use crate::Job;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::folder::{Folder, time_of};
-use crate::path::FolderPath;
+use crate::journal::{Entry, EventKind};
+use crate::marks::Marks;
+use crate::path::{FolderPath, Names};
+use crate::timeline::{Node, Timeline};
+use crate::trace::{End, Origin, Target, Trace};
 
 /// Maximum number of the latest contents of a path that are listed.
-const MAX_LISTED: usize = 10_000;
+const MAX_LISTED: usize = 100_000;
 
 /// What a path has had in one version.
 #[derive(Debug, Clone)]
 pub struct Found {
     pub number: u64,
-    pub time: Time,
+    /// The stamp of the first version with this content, or of the one that was asked for.
+    pub stamp: u64,
+    /// The stored path in the version `number`.
+    pub path: Names,
     pub state: PathState,
     pub cid: Cid,
     /// Where it can be read.
     pub source: ContentPath,
-    /// For a rebuilt directory, the time until which added files may be in it too.
+    /// For a directory from a pack, the time until which added files may be in it too.
     pub includes_until: Option<Time>,
 }
 
-/// A whole version, or the part of one that a pack has.
-pub(crate) struct Record {
-    pub(crate) number: u64,
-    pub(crate) from: u64,
-    /// For a part of a version, the stamp of the next version.
-    pub(crate) until: Option<u64>,
-    /// For a whole version, the stamp of the next one, if a pack tells.
-    pub(crate) replaced_at: Option<u64>,
-    pub(crate) tree: Cid,
-    source: ContentPath,
+impl Found {
+    /// Describes content that is read by its own CID, unless the version's `root` is pinned.
+    pub(crate) fn new(
+        number: u64,
+        stamp: u64,
+        path: &[Vec<u8>],
+        cid: Cid,
+        root: Option<Cid>,
+    ) -> Self {
+        let in_root = |root| ContentPath {
+            root,
+            segments: path.to_vec(),
+        };
+        Self {
+            number,
+            stamp,
+            path: path.to_vec(),
+            state: PathState::Replaced,
+            cid,
+            source: root.map_or_else(|| cid.into(), in_root),
+            includes_until: None,
+        }
+    }
+}
+
+/// The versions of files in one folder, the latest first, and where their history continues.
+#[derive(Debug, Default)]
+pub struct History {
+    pub found: Vec<Found>,
+    pub origins: Vec<Origin>,
+}
+
+/// When the entries of a directory have last changed, as far as the history tells.
+#[derive(Debug, Default)]
+pub struct Dates {
+    stamps: HashMap<Vec<u8>, u64>,
+    /// When the directory arrived with all other entries.
+    otherwise: Option<u64>,
+}
+
+impl Dates {
+    pub fn of(&self, name: &[u8]) -> Option<Time> {
+        self.stamps
+            .get(name)
+            .copied()
+            .or(self.otherwise)
+            .map(time_of)
+    }
+}
+
+/// How a file has left a path.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Exit {
+    /// It has gone to the trash, or a publication has dropped it.
+    Ended,
+    /// It lives on elsewhere.
+    Moved,
 }
 
 impl Job<'_> {
-    /// Returns the contents that a path has had, the latest first.
-    pub async fn history(&self, path: &FolderPath) -> Result<Vec<Found>> {
+    /// Returns the versions of the file at a path, and of those that were removed there. If none is
+    /// there now, the files that have moved away count too.
+    pub async fn history(&self, path: &FolderPath) -> Result<History> {
         let folder = self.existing().await?;
-        let now = self.latest_at(&folder, path).await?;
+        let timeline = self.timeline(&folder).await?;
+        let Some(latest) = folder.latest() else {
+            return Ok(History::default());
+        };
 
-        let mut found: Vec<Found> = Vec::new();
-        let mut later = None;
-        let mut has_later_directory = false;
-        for record in self.records(&folder).await?.iter().rev() {
-            let cid = self.find(record, path).await?;
-            let is_directory = self.is_directory(cid).await?;
-            if record.until.is_none() {
-                has_later_directory = is_directory;
-            } else if cid.is_none() || is_directory && has_later_directory {
-                // A pack has only what was dropped, and so only a part of a directory that stays.
-                continue;
-            } else {
-                has_later_directory |= is_directory;
+        let spellings = self.spellings_in(latest.cid, path).await?;
+        let live = self.resolve(latest.cid, path).await?;
+        let mut ends = Vec::new();
+        if let Some((stored, _)) = &live {
+            ends.push((End::Path(latest.stamp, stored.clone()), PathState::Current));
+        }
+        for (end, exit) in self.exits(&timeline, &spellings).await? {
+            if exit == Exit::Ended || live.is_none() {
+                ends.push((end, PathState::Removed));
             }
+        }
 
-            let Some(cid) = cid else {
-                later = None;
+        let mut history = self.trace_each(&folder, &timeline, ends).await?;
+        self.add_packed(&timeline, spellings, &mut history.found)
+            .await?;
+        Ok(history)
+    }
+
+    /// Returns the versions that files had here, before they moved to another folder.
+    pub async fn history_of(&self, target: &Target) -> Result<History> {
+        let folder = self.existing().await?;
+        let timeline = self.timeline(&folder).await?;
+        let ends = vec![(target.0.clone(), PathState::Replaced)];
+        self.trace_each(&folder, &timeline, ends).await
+    }
+
+    /// Returns whether the folder has the event at which a target begins.
+    pub async fn has_target(&self, target: &Target) -> Result<bool> {
+        let End::Event(key, _) = &target.0 else {
+            return Ok(false);
+        };
+
+        let journal = self.read_journal(&self.read().await?, 0).await?;
+        let mut events = journal
+            .entries
+            .values()
+            .flat_map(|(entry, _)| &entry.events);
+        Ok(events.any(|event| event.key == *key))
+    }
+
+    /// Returns the files that have left one of some paths, the latest first.
+    pub(crate) async fn exits(
+        &self,
+        timeline: &Timeline,
+        paths: &[Names],
+    ) -> Result<Vec<(End, Exit)>> {
+        let mut exits = Vec::new();
+        for entry in timeline.entries().rev() {
+            for path in paths {
+                exits.extend(self.exit(timeline, entry, path).await?);
+            }
+        }
+        Ok(exits)
+    }
+
+    async fn exit(
+        &self,
+        timeline: &Timeline,
+        entry: &Entry,
+        path: &Names,
+    ) -> Result<Option<(End, Exit)>> {
+        let earlier = End::Path(entry.from.stamp, path.clone());
+        for event in &entry.events {
+            let Some(rest) = path.strip_prefix(&event.path[..]) else {
                 continue;
             };
-            if later == Some(cid)
-                && let Some(same) = found.last_mut()
-            {
-                // The last version with a former content keeps its number when it is packed.
-                if same.state == PathState::Current {
-                    *same = record.found(path, cid, same.state);
-                } else {
-                    same.time = time_of(record.from);
+
+            match event.kind {
+                EventKind::Removed { content, .. } => {
+                    let found = self.lookup(content.into(), rest).await?;
+                    let end = End::Event(event.key.clone(), Marks::of(rest));
+                    return Ok(found.map(|_| (end, Exit::Ended)));
                 }
-                continue;
+                EventKind::Moved { .. } | EventKind::Left => {
+                    let found = self.state(timeline, entry.from.stamp, path).await?;
+                    return Ok(found.map(|_| (earlier, Exit::Moved)));
+                }
+                EventKind::Arrived { .. } => {}
+            }
+        }
+
+        let Some(line) = entry.line_over(path) else {
+            return Ok(None);
+        };
+        let is_dropped = self.before(line, path).await?.is_some()
+            && !self.exists_after(timeline, entry, line, path).await?;
+        Ok(is_dropped.then_some((earlier, Exit::Ended)))
+    }
+
+    /// Lists the versions of one file after another. The last version of each gets the given state.
+    async fn trace_each(
+        &self,
+        folder: &Folder,
+        timeline: &Timeline,
+        ends: Vec<(End, PathState)>,
+    ) -> Result<History> {
+        let revivals = self.revivals(timeline).await?;
+        let mut history = History::default();
+        let mut visited = HashSet::new();
+
+        for (end, state) in ends {
+            let mut trace = Trace::new(self, timeline, &revivals);
+            trace.add(end);
+            let mut found = self
+                .contents(folder, timeline, &mut trace, &mut visited)
+                .await?;
+            if let Some(last) = found.first_mut() {
+                last.state = state;
             }
 
-            if found.len() == MAX_LISTED {
+            history.found.extend(found);
+            history.origins.append(&mut trace.origins);
+            if history.found.len() >= MAX_LISTED {
                 break;
             }
-            let state = if found.is_empty() && now == Some(cid) {
-                PathState::Current
-            } else if later.is_some() {
-                PathState::Replaced
-            } else {
-                PathState::Removed
+        }
+
+        if let Some(latest) = folder.latest() {
+            number_current(timeline, latest.stamp, &mut history.found);
+        }
+        Ok(history)
+    }
+
+    /// Returns each content of a traced file with its last version and its first time.
+    async fn contents(
+        &self,
+        folder: &Folder,
+        timeline: &Timeline,
+        trace: &mut Trace<'_>,
+        visited: &mut HashSet<(u64, Names)>,
+    ) -> Result<Vec<Found>> {
+        let is_limited = folder.keep().is_some();
+        let mut found: Vec<Found> = Vec::new();
+        let mut later: Option<(u64, Names)> = None;
+        let mut is_directory = false;
+
+        while let Some(stamp) = trace.next().await? {
+            let node = timeline.nodes.get(&stamp);
+            let node = node.filter(|node| node.is_shown(is_limited));
+            let (Some(node), Some(path)) = (node, trace.marks.paths().next()) else {
+                continue;
             };
-            found.push(record.found(path, cid, state));
-            later = Some(cid);
+            // A file that was restored has been listed from its later place.
+            if !visited.insert((stamp, path.clone())) || found.len() == MAX_LISTED {
+                break;
+            }
+
+            let is_unchanged = node.onward.as_ref().is_some_and(|entry| {
+                let follows = later
+                    .as_ref()
+                    .is_some_and(|it| it.0 == entry.to.stamp && it.1 == *path);
+                follows && entry.line_over(path).is_none() && entry.lines_below(path).is_empty()
+            });
+            later = None;
+
+            let cid = match found.last() {
+                Some(last) if is_unchanged => last.cid,
+                // Rebuilding a directory for each of its changes would take too long.
+                _ if is_directory && node.whole.is_none() => continue,
+                _ => match self.state(timeline, stamp, path).await? {
+                    Some(item) => item.cid,
+                    None => continue,
+                },
+            };
+            later = Some((stamp, path.clone()));
+
+            if let Some(same) = found.last_mut().filter(|last| last.cid == cid) {
+                same.stamp = stamp;
+                continue;
+            }
+            if found.is_empty() {
+                is_directory = self.is_directory(cid).await?;
+                self.expose(cid).await?;
+            }
+            let root = node.whole.filter(|_| node.is_pinned);
+            found.push(Found::new(node.number, stamp, path, cid, root));
         }
         Ok(found)
     }
 
-    pub(crate) async fn existing(&self) -> Result<Folder> {
-        let folder = self.read().await?;
-        if !folder.exists() {
-            return Err(Error::absent(format!("there is no folder {:?}", self.name)));
-        }
-        Ok(folder)
-    }
-
-    /// Returns all records, the oldest first.
-    pub(crate) async fn records(&self, folder: &Folder) -> Result<Vec<Record>> {
-        let stored = folder.versions.iter().filter(|it| it.was_stored());
-        let mut records: Vec<Record> = stored
-            .map(|version| Record {
-                number: version.number,
-                from: version.stamp,
-                until: None,
-                replaced_at: None,
-                tree: version.cid,
-                source: version.cid.into(),
-            })
-            .collect();
-
-        for pack in &folder.packs {
-            if !self.is_available(pack.cid).await? {
-                continue;
-            }
-            let entries = self.read_pack(pack).await?;
-            records.extend(entries.into_iter().map(|entry| Record {
-                number: entry.number,
-                from: entry.from,
-                until: entry.seen.is_none().then_some(entry.until),
-                replaced_at: None,
-                tree: entry.tree.cid,
-                source: ContentPath::from(pack.cid).join(&entry.name()),
-            }));
-        }
-
-        records.sort_by_key(|record| (record.from, record.until));
-        records.dedup_by(|repeated, first| {
-            let is_same = repeated.from == first.from;
-            if is_same {
-                first.replaced_at = first.replaced_at.or(repeated.until);
-            }
-            is_same
-        });
-        Ok(records)
-    }
-
-    pub(crate) async fn latest_at(
+    /// Adds what the packs have at these paths, and at those of the listed versions.
+    async fn add_packed(
         &self,
-        folder: &Folder,
-        path: &FolderPath,
-    ) -> Result<Option<Cid>> {
-        match folder.latest() {
-            Some(latest) => self.lookup(latest.cid, path).await,
-            None => Ok(None),
+        timeline: &Timeline,
+        paths: Vec<Names>,
+        found: &mut Vec<Found>,
+    ) -> Result<()> {
+        let listed = found.iter().map(|it| it.path.clone());
+        let paths: BTreeSet<Names> = listed.chain(paths).collect();
+        let has_directory = match found.first() {
+            Some(first) if !timeline.parts.is_empty() => self.is_directory(first.cid).await?,
+            _ => false,
+        };
+
+        // A pack has only what was dropped, and so only a part of a directory that stays.
+        for part in timeline.parts.iter().rev().filter(|_| !has_directory) {
+            for path in &paths {
+                let Some(item) = self.lookup(part.tree, path).await? else {
+                    continue;
+                };
+
+                let mut packed =
+                    Found::new(part.stop.number, part.stop.stamp, path, item.cid, None);
+                if found.iter().all(|later| later.stamp <= packed.stamp) {
+                    packed.state = PathState::Removed;
+                }
+                if timeline.exact_until(packed.stamp) != Some(packed.stamp) {
+                    found.push(packed);
+                }
+            }
         }
+
+        found.sort_by_key(|it| (it.state != PathState::Current, Reverse(it.stamp)));
+        if !timeline.parts.is_empty() {
+            found.dedup_by(|earlier, later| {
+                let is_same = earlier.cid == later.cid && earlier.state == PathState::Replaced;
+                if is_same {
+                    later.stamp = earlier.stamp;
+                }
+                is_same
+            });
+        }
+        Ok(())
     }
 
-    pub(crate) async fn find(&self, record: &Record, path: &FolderPath) -> Result<Option<Cid>> {
-        match self.lookup(record.tree, path).await {
-            Err(_) if !self.is_available(record.tree).await? => Ok(None),
-            found => found,
+    /// Dates the entries of a directory in the latest version. `path` is the stored spelling.
+    pub async fn dates(&self, path: &[Vec<u8>]) -> Result<Dates> {
+        let timeline = self.timeline(&self.existing().await?).await?;
+        let mut dates = Dates::default();
+        for entry in timeline.entries().rev() {
+            if entry.line_over(path).is_some() {
+                dates.otherwise = Some(entry.to.stamp);
+                return Ok(dates);
+            }
+            for line in entry.lines_below(path) {
+                let name = line.path[path.len()].clone();
+                dates.stamps.entry(name).or_insert(entry.to.stamp);
+            }
         }
-    }
 
-    async fn lookup(&self, cid: Cid, path: &FolderPath) -> Result<Option<Cid>> {
-        let root = Item { cid, tsize: 0 };
-        let found = self.editor.lookup(root, &path.names).await?;
-        Ok(found.map(|item| item.cid))
-    }
-
-    pub(crate) async fn is_directory(&self, cid: Option<Cid>) -> Result<bool> {
-        match cid {
-            Some(cid) => Ok(self.editor.is_directory(cid).await?),
-            None => Ok(false),
-        }
+        let is_complete = timeline.entries().all(|entry| entry.lines.is_some());
+        let first = timeline.nodes.first_key_value();
+        let first = first.filter(|(_, node)| node.number == 1 && is_complete);
+        dates.otherwise = first.map(|(stamp, _)| *stamp);
+        Ok(dates)
     }
 }
 
-impl Record {
-    pub(crate) fn found(&self, path: &FolderPath, cid: Cid, state: PathState) -> Found {
-        let mut source = self.source.clone();
-        source.segments.extend(path.names.iter().cloned());
-        Found {
-            number: self.number,
-            time: time_of(self.from),
-            state,
-            cid,
-            source,
-            includes_until: None,
+/// Gives the current content the number of the first version that has had it at its path since.
+fn number_current(timeline: &Timeline, latest: u64, found: &mut [Found]) {
+    let Some(current) = found
+        .first_mut()
+        .filter(|it| it.state == PathState::Current)
+    else {
+        return;
+    };
+
+    let later = timeline.nodes.range(current.stamp.min(latest)..=latest);
+    let is_touched = |node: &Node| {
+        node.incoming
+            .iter()
+            .any(|it| it.line_over(&current.path).is_some())
+    };
+    let mut unchanged = later.rev().filter(|(_, node)| node.is_exact()).peekable();
+    while let Some((_, node)) = unchanged.next() {
+        if is_touched(node) || unchanged.peek().is_none() {
+            current.number = node.number;
+            return;
         }
     }
 }

@@ -24,6 +24,15 @@ pub enum Progress {
     Waiting,
 }
 
+/// Work is done if all its parts are.
+impl std::ops::BitAndAssign for Progress {
+    fn bitand_assign(&mut self, part: Self) {
+        if part == Self::Waiting {
+            *self = Self::Waiting;
+        }
+    }
+}
+
 /// What this peer knows about the changes of the other members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Contact {
@@ -53,8 +62,11 @@ pub trait Host: Send + Sync {
     /// Tries to catch up with all members.
     async fn contact(&self) -> Contact;
 
+    /// Returns whether a member that is out of reach ran release 0.4.0, which cannot read journals.
+    fn awaits_earlier_release(&self) -> bool;
+
     /// Returns the pins of a folder, after catching up with the reachable members.
-    async fn pins(&self, name: &str) -> Result<Vec<Pin>>;
+    async fn pins(&self, id: &str) -> Result<Vec<Pin>>;
 
     async fn has_replicas(&self, cid: Cid, need: Need) -> bool;
 

@@ -3,14 +3,20 @@
 //!
 //! If both sides have changed one path, both files stay. A change wins over a removal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cluster_types::Cid;
 use ipld::edit::{Editor, Entries, EntryChange, Item};
 use ipld::read::Error;
+use parking_lot::Mutex;
+
+use crate::path::with_suffix;
 
 /// Deeper directories that differ are treated like files.
 const MAX_DEPTH: usize = 100;
+
+/// Maximum number of different pairs of directories that one merge combines.
+const MAX_PAIRS: usize = 200_000;
 
 /// Number of characters of its CID that the name of a conflicting copy has.
 const CID_END_CHARS: usize = 8;
@@ -23,13 +29,22 @@ pub(crate) async fn merge(
     first: Item,
     second: Item,
 ) -> Result<Item, Error> {
-    let merger = Merger { editor, depth: 0 };
+    let merger = Merger {
+        editor,
+        depth: 0,
+        merged: &Mutex::default(),
+    };
     merger.directories(ancestor, first, second).await
 }
+
+/// The results so far, by the ancestor and the two sides.
+type Merged = HashMap<(Option<Cid>, Cid, Cid), Item>;
 
 struct Merger<'a> {
     editor: &'a Editor,
     depth: usize,
+    /// The lock is never held across an await.
+    merged: &'a Mutex<Merged>,
 }
 
 impl Merger<'_> {
@@ -146,11 +161,24 @@ impl Merger<'_> {
     }
 
     async fn descend(&self, before: Option<Cid>, own: Item, other: Item) -> Result<Item, Error> {
+        let key = (before, own.cid, other.cid);
+        let known = self.merged.lock().get(&key).copied();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        if self.merged.lock().len() >= MAX_PAIRS {
+            return Err(Error::Message(format!(
+                "the versions differ in more than {MAX_PAIRS} directories"
+            )));
+        }
+
         let below = Merger {
-            editor: self.editor,
             depth: self.depth + 1,
+            ..*self
         };
-        Box::pin(below.directories(before, own, other)).await
+        let item = Box::pin(below.directories(before, own, other)).await?;
+        self.merged.lock().insert(key, item);
+        Ok(item)
     }
 
     async fn is_directory(&self, cid: Cid) -> Result<bool, Error> {
@@ -182,18 +210,7 @@ impl Merger<'_> {
 /// Returns a name such as `report.conflict-1a2b3c4d.txt`. It needs no quoting, keeps its extension,
 /// and fits into a file system.
 fn conflict_name(name: &[u8], cid: &Cid) -> Vec<u8> {
-    const MAX_STEM_BYTES: usize = 220;
-    const MAX_EXTENSION_BYTES: usize = 16;
-
-    let dot = name.iter().rposition(|byte| *byte == b'.');
-    let dot = dot.filter(|at| *at > 0 && name.len() - at <= MAX_EXTENSION_BYTES);
-    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
-    let n_kept = match str::from_utf8(stem) {
-        Ok(text) => text.floor_char_boundary(MAX_STEM_BYTES),
-        Err(_) => stem.len().min(MAX_STEM_BYTES),
-    };
-
     let cid = cid.to_string().into_bytes();
     let end = &cid[cid.len().saturating_sub(CID_END_CHARS)..];
-    [&stem[..n_kept], b".conflict-", end, extension].concat()
+    with_suffix(name, &[b".conflict-", end].concat())
 }

@@ -1,38 +1,160 @@
 //! Finds what a path had at one moment.
 //!
-//! If the version of that moment has gone, its files are in the packs or in the next whole version.
-//! A directory is then rebuilt from those. Packs do not record additions, so it may have later files
-//! too.
+//! A version that is no longer pinned is rebuilt from the journal. If release 0.4.0 has thinned it,
+//! its files are in the packs or in the next exact version. Packs do not record additions, so such a
+//! directory may have later files too.
+
+use std::collections::HashMap;
 
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, FolderMoment, PathState};
+use cluster_types::{Block, Cid, FolderMoment, PathState};
 use ipld::edit::Item;
 
 use crate::Job;
+use crate::diff::MAX_DEPTH;
 use crate::error::{Error, Result};
-use crate::folder::time_of;
-use crate::history::{Found, Record};
-use crate::packs::{DAY, HISTORY, MAX_DEPTH};
-use crate::path::FolderPath;
+use crate::folder::{Folder, time_of};
+use crate::history::Found;
+use crate::journal::{DAY, HISTORY, Kind, Stop};
+use crate::path::{FolderPath, Names};
+use crate::timeline::Timeline;
+use crate::trace::{End, Trace};
+
+/// The root of an earlier version.
+pub struct Rebuilt {
+    pub cid: Cid,
+    pub stamp: u64,
+    /// The blocks that may be stored nowhere.
+    pub blocks: Vec<Block>,
+}
+
+/// How the version of a moment is read.
+#[derive(Clone, Copy)]
+enum Start {
+    Exact(Stop),
+    /// From the parts of packs from this stamp on.
+    Packed(Stop),
+}
 
 impl Job<'_> {
-    /// Returns what a path had at one moment.
+    /// Returns what a path had at one moment. If there was no such path, the file that is there now
+    /// is found at the path that it had.
     pub async fn at(&self, path: &FolderPath, moment: FolderMoment) -> Result<Found> {
         let folder = self.existing().await?;
-        let records = self.records(&folder).await?;
-        let packed_since = match folder.keep() {
-            Some(_) => u64::MAX,
-            None => self.host.now().saturating_sub(HISTORY) / DAY * DAY,
-        };
+        let timeline = self.timeline(&folder).await?;
+        let latest = folder.latest().or(folder.versions.last());
+        let latest = latest.ok_or_else(|| Error::absent("the folder has no version"))?;
+        let spellings = self.spellings_in(latest.cid, path).await?;
+        let live = self.resolve(latest.cid, path).await?;
 
-        let (start, when) = match moment {
+        let starts = self.starts(&folder, &timeline, moment)?;
+        let mut choices: Vec<Found> = Vec::new();
+        for start in &starts {
+            choices.extend(self.first_at(&timeline, *start, &spellings).await?);
+        }
+        if let ([], [Start::Exact(stop), ..], Some((stored, cid))) =
+            (&choices[..], &starts[..], &live)
+            && !self.is_directory(*cid).await?
+        {
+            let end = End::Path(latest.stamp, stored.clone());
+            let earlier = self.paths_at(&timeline, end, stop.stamp).await?;
+            choices.extend(self.first_at(&timeline, starts[0], &earlier).await?);
+        }
+
+        let mut found = choose(&folder, choices, moment)?.ok_or_else(|| {
+            let name = folder.name();
+            Error::absent(format!("{} of {name} has no {path}", describe(moment)))
+        })?;
+        found.state = match live {
+            Some((_, now)) if now == found.cid => PathState::Current,
+            Some(_) => PathState::Replaced,
+            None => PathState::Removed,
+        };
+        self.expose(found.cid).await?;
+        Ok(found)
+    }
+
+    /// Rebuilds the version with a number, for a rollback.
+    pub async fn rebuild(&self, number: u64) -> Result<Rebuilt> {
+        let folder = self.existing().await?;
+        let timeline = self.timeline(&folder).await?;
+        let moment = FolderMoment::Version(number);
+
+        let mut choices = Vec::new();
+        for start in self.starts(&folder, &timeline, moment)? {
+            choices.extend(self.first_at(&timeline, start, &[Names::new()]).await?);
+        }
+        match choose(&folder, choices, moment)? {
+            Some(found) if found.includes_until.is_none() => Ok(Rebuilt {
+                cid: found.cid,
+                stamp: found.stamp,
+                blocks: self.editor.new_blocks([found.cid]),
+            }),
+            _ => Err(Error::refusal(format!(
+                "version {number} of {} is not kept whole; `get --at {number}` saves its files",
+                folder.name()
+            ))),
+        }
+    }
+
+    /// Lets clients read a directory that was rebuilt.
+    pub(crate) async fn expose(&self, cid: Cid) -> Result<()> {
+        let blocks = self.editor.new_blocks([cid]);
+        if !blocks.is_empty() {
+            self.host.cache(cid, blocks).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the paths that a file had in an earlier version.
+    async fn paths_at(&self, timeline: &Timeline, end: End, stamp: u64) -> Result<Vec<Names>> {
+        let revivals = self.revivals(timeline).await?;
+        let mut trace = Trace::new(self, timeline, &revivals);
+        trace.add(end);
+        while let Some(reached) = trace.next().await?.filter(|reached| *reached >= stamp) {
+            if reached == stamp {
+                return Ok(trace.marks.paths().cloned().collect());
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns the versions of a moment, the oldest first. Only a number can have several.
+    fn starts(
+        &self,
+        folder: &Folder,
+        timeline: &Timeline,
+        moment: FolderMoment,
+    ) -> Result<Vec<Start>> {
+        let is_limited = folder.keep().is_some();
+        let mut known: Vec<(Stop, Start)> = Vec::new();
+        for (stamp, node) in timeline.nodes.iter().filter(|it| it.1.is_shown(is_limited)) {
+            let stop = Stop {
+                stamp: *stamp,
+                number: node.number,
+            };
+            known.push((stop, Start::Exact(stop)));
+        }
+        let parts = timeline.parts.iter().filter(|_| !is_limited);
+        known.extend(parts.map(|part| (part.stop, Start::Packed(part.stop))));
+        known.sort_by_key(|(stop, _)| stop.stamp);
+        known.dedup_by_key(|(stop, _)| stop.stamp);
+
+        let (n_past, mut starts) = match moment {
             FolderMoment::Version(number) => {
-                let start = self.start_at_number(&records, number, packed_since, path);
-                (start.await?, format!("version {number}"))
+                let numbered = known.iter().filter(|(stop, _)| stop.number == number);
+                let later = known.iter().position(|(stop, _)| stop.number > number);
+                (
+                    later.unwrap_or(known.len()),
+                    numbered.map(|it| it.1).collect(),
+                )
             }
             FolderMoment::Time(time) => {
-                let when = format!("the version of {}", time.truncate_to_secs());
-                (start_at_time(&records, time, packed_since), when)
+                let stamp = end_of_second(time);
+                let n_past = known.partition_point(|(stop, _)| stop.stamp <= stamp);
+                let last = known[..n_past].last();
+                let lasting = last.filter(|(stop, _)| has_lasted(timeline, *stop, stamp));
+                (n_past, Vec::from_iter(lasting.map(|it| it.1)))
             }
             _ => {
                 return Err(Error::refusal(
@@ -41,137 +163,110 @@ impl Job<'_> {
             }
         };
 
-        let name = self.name;
-        let Some(start) = start else {
+        // Release 0.4.0 has packed nothing of a version to which the next one has only added.
+        let packed_since = self.host.now().saturating_sub(HISTORY) / DAY * DAY;
+        if let (Some((before, _)), Some((next, _))) = (known[..n_past].last(), known.get(n_past))
+            && starts.is_empty()
+            && !is_limited
+            && is_inferred(timeline, *next)
+        {
+            let (stamp, number) = match moment {
+                FolderMoment::Version(number) => (before.stamp, number),
+                FolderMoment::Time(time) => (end_of_second(time), before.number),
+                _ => (0, 0),
+            };
+            if stamp >= packed_since {
+                let stamp = stamp.saturating_add(1);
+                starts.push(Start::Packed(Stop { stamp, number }));
+            }
+        }
+
+        if starts.is_empty() {
             return Err(Error::absent(format!(
-                "{when} of {name} is not kept; `versions` lists what is"
-            )));
-        };
-        let Some(mut found) = self.rebuild(&records, start, path).await? else {
-            return Err(Error::absent(format!("{when} of {name} has no {path}")));
-        };
-
-        found.state = match self.latest_at(&folder, path).await? {
-            Some(now) if now == found.cid => PathState::Current,
-            Some(_) => PathState::Replaced,
-            None => PathState::Removed,
-        };
-        Ok(found)
-    }
-
-    /// Finds the record of a version. Fails if concurrent versions, which have one number, differ
-    /// at the path.
-    async fn start_at_number(
-        &self,
-        records: &[Record],
-        number: u64,
-        packed_since: u64,
-        path: &FolderPath,
-    ) -> Result<Option<Start>> {
-        let mut numbered = None;
-        let mut choices: Vec<(Cid, usize)> = Vec::new();
-        for (at, record) in records.iter().enumerate().rev() {
-            if record.number != number {
-                continue;
-            }
-            numbered.get_or_insert(at);
-
-            let cid = self.find(record, path).await?;
-            let is_new = |cid: &Cid| choices.iter().all(|(known, _)| known != cid);
-            choices.extend(cid.filter(is_new).map(|cid| (cid, at)));
-        }
-
-        if choices.len() > 1 {
-            let describe =
-                |(cid, at): &(Cid, usize)| format!("{} for {cid}", time_of(records[*at].from));
-            let times: Vec<String> = choices.iter().map(describe).collect();
-            return Err(Error::refusal(format!(
-                "{} has several versions {number}, which were made apart; give one of their times: {}",
-                self.name,
-                times.join(", ")
+                "{} of {} is not kept; `versions` lists what is",
+                describe(moment),
+                folder.name()
             )));
         }
-        if let Some(at) = choices.first().map(|(_, at)| *at).or(numbered) {
-            return Ok(Some(Start::Own(at)));
-        }
-
-        // A version from which the next has dropped nothing has no record.
-        let Some(next) = records.iter().position(|it| it.number > number) else {
-            return Ok(None);
-        };
-        let is_packed = records[..next]
-            .last()
-            .is_some_and(|before| before.until.unwrap_or(before.from) >= packed_since);
-        Ok(is_packed.then_some(Start::Later(next)))
+        Ok(starts)
     }
 
-    /// Returns what a path has in a record, completed from the later ones up to a whole version.
-    async fn rebuild(
+    /// Returns what a version had at the first of some paths that it had.
+    async fn first_at(
         &self,
-        records: &[Record],
+        timeline: &Timeline,
         start: Start,
-        path: &FolderPath,
+        paths: &[Names],
     ) -> Result<Option<Found>> {
-        let (Start::Own(first) | Start::Later(first)) = start;
-        let mut layers: Vec<(&Record, Cid)> = Vec::new();
-        let mut last = &records[first];
-        for record in &records[first..] {
-            last = record;
-            if let Some(cid) = self.find(record, path).await? {
-                if !self.editor.is_directory(cid).await? {
-                    if layers.is_empty() {
-                        return Ok(Some(record.found(path, cid, PathState::Removed)));
-                    }
-                    break;
+        for path in paths {
+            let found = match start {
+                Start::Packed(stop) => self.packed_at(timeline, stop, path).await?,
+                Start::Exact(Stop { stamp, number }) => {
+                    let node = timeline.nodes.get(&stamp).filter(|node| node.is_pinned);
+                    let root = node.and_then(|node| node.whole);
+                    let item = self.state(timeline, stamp, path).await?;
+                    item.map(|item| Found::new(number, stamp, path, item.cid, root))
                 }
-                layers.push((record, cid));
-            }
-            if record.until.is_none() {
-                break;
+            };
+            if found.is_some() {
+                return Ok(found);
             }
         }
+        Ok(None)
+    }
 
-        let Some(&(earliest, own)) = layers.first() else {
+    /// Lays the parts from a stamp on over the next whole version.
+    async fn packed_at(
+        &self,
+        timeline: &Timeline,
+        stop: Stop,
+        path: &Names,
+    ) -> Result<Option<Found>> {
+        let exact = timeline.exact_after(stop.stamp.saturating_sub(1));
+        let mut until = exact.unwrap_or(u64::MAX);
+        let mut layers = Vec::new();
+        for part in &timeline.parts {
+            if (stop.stamp..until).contains(&part.stop.stamp) {
+                layers.extend(self.lookup(part.tree, path).await?);
+                if part.seen.is_some() {
+                    until = part.stop.stamp;
+                }
+            }
+        }
+        if exact == Some(until) {
+            layers.extend(self.state(timeline, until, path).await?);
+        }
+
+        let Some(mut stacked) = layers.pop() else {
             return Ok(None);
         };
-        let mut found = earliest.found(path, own, PathState::Removed);
-        if matches!(start, Start::Own(_)) && records[first].until.is_none() {
-            return Ok(Some(found));
+        while let Some(earlier) = layers.pop() {
+            stacked = self
+                .overlay(earlier, stacked, 0, &mut HashMap::new())
+                .await?;
+            self.editor
+                .retain(layers.iter().chain([&stacked]).map(|it| it.cid));
         }
 
-        found.includes_until = Some(time_of(last.from));
-        found.cid = self.stack(&layers).await?;
-        match layers.iter().find(|(_, cid)| *cid == found.cid) {
-            Some((record, cid)) => found.source = record.found(path, *cid, found.state).source,
-            None => {
-                let blocks = self.editor.new_blocks([found.cid]);
-                self.host.cache(found.cid, blocks).await?;
-                found.source = found.cid.into();
-            }
+        let mut found = Found::new(stop.number, stop.stamp, path, stacked.cid, None);
+        if until != stop.stamp && self.is_directory(stacked.cid).await? {
+            found.includes_until = Some(time_of(until));
         }
         Ok(Some(found))
     }
 
-    /// Combines directories, of which there is at least one. The earlier ones win.
-    async fn stack(&self, layers: &[(&Record, Cid)]) -> Result<Cid> {
-        let mut stacked: Option<Item> = None;
-        for (_, cid) in layers.iter().rev() {
-            let earlier = self.editor.item(*cid).await?;
-            let combined = match stacked {
-                Some(later) => self.overlay(earlier, later, 0).await?,
-                None => earlier,
-            };
-            self.editor.retain([combined.cid]);
-            stacked = Some(combined);
-        }
-
-        let stacked = stacked.ok_or_else(|| Error::absent("the folder has no version"))?;
-        Ok(stacked.cid)
-    }
-
     /// Returns `later` with everything that `earlier` has.
-    async fn overlay(&self, earlier: Item, later: Item, depth: usize) -> Result<Item> {
+    async fn overlay(
+        &self,
+        earlier: Item,
+        later: Item,
+        depth: usize,
+        known: &mut HashMap<(Cid, Cid), Item>,
+    ) -> Result<Item> {
         let editor = &self.editor;
+        if let Some(item) = known.get(&(earlier.cid, later.cid)) {
+            return Ok(*item);
+        }
         if depth >= MAX_DEPTH
             || !editor.is_directory(earlier.cid).await?
             || !editor.is_directory(later.cid).await?
@@ -182,46 +277,67 @@ impl Job<'_> {
         let mut changes = Vec::new();
         for (name, item) in editor.only_in(earlier.cid, later.cid).await? {
             let combined = match editor.child(later.cid, &name).await? {
-                Some(child) => Box::pin(self.overlay(item, child, depth + 1)).await?,
+                Some(child) => Box::pin(self.overlay(item, child, depth + 1, known)).await?,
                 None => item,
             };
             changes.push((name, Some(combined)));
         }
-        Ok(editor.set_entries(later, changes).await?)
+
+        let item = editor.set_entries(later, changes).await?;
+        known.insert((earlier.cid, later.cid), item);
+        Ok(item)
     }
 }
 
-/// The index of the first record that may have the files of a moment.
-#[derive(Clone, Copy)]
-enum Start {
-    /// It is the record of that moment's version.
-    Own(usize),
-    /// That version has no record, because the versions until this one have only added files.
-    Later(usize),
+/// Returns the one content of a moment. Concurrent versions have one number, and can differ.
+fn choose(folder: &Folder, mut choices: Vec<Found>, moment: FolderMoment) -> Result<Option<Found>> {
+    choices.dedup_by_key(|found| found.cid);
+    if choices.len() < 2 {
+        return Ok(choices.pop());
+    }
+
+    let time_and_cid = |found: &Found| format!("{} for {}", time_of(found.stamp), found.cid);
+    let times: Vec<String> = choices.iter().rev().map(time_and_cid).collect();
+    Err(Error::refusal(format!(
+        "{} has several versions {moment}, which were made apart; give one of their times: {}",
+        folder.name(),
+        times.join(", ")
+    )))
 }
 
-/// Finds the record of a time. The packs have all that was dropped after the stamp `packed_since`.
-fn start_at_time(records: &[Record], time: Time, packed_since: u64) -> Option<Start> {
-    // A time is shown in whole seconds, and stands for the end of its second.
+fn describe(moment: FolderMoment) -> String {
+    match moment {
+        FolderMoment::Time(time) => format!("the version of {}", time.truncate_to_secs()),
+        number => format!("version {number}"),
+    }
+}
+
+/// A time is shown in whole seconds, and stands for the end of its second.
+fn end_of_second(time: Time) -> u64 {
     let seconds = u64::try_from(time.unix()).unwrap_or(0);
-    let stamp = seconds.saturating_add(1).saturating_mul(1_000_000) - 1;
-    let n_past = records.partition_point(|it| it.from <= stamp);
-    let next = records.get(n_past);
+    seconds.saturating_add(1).saturating_mul(1_000_000) - 1
+}
 
-    match records[..n_past].last() {
-        Some(before) => {
-            let has_lasted = match before.until.or(before.replaced_at) {
-                Some(until) => until > stamp,
-                None => next.is_none_or(|next| next.number <= before.number.saturating_add(1)),
-            };
-            if has_lasted {
-                return Some(Start::Own(n_past - 1));
-            }
-        }
-        None if next.is_some_and(|next| next.number <= 1) => return None,
-        None => {}
+/// Returns whether a version was still the latest at a stamp, before which no later one can be read.
+fn has_lasted(timeline: &Timeline, stop: Stop, stamp: u64) -> bool {
+    if let Some(part) = timeline.parts.iter().find(|it| it.stop.stamp == stop.stamp) {
+        return part.until > stamp;
     }
 
-    let is_packed = next.is_some() && stamp >= packed_since;
-    is_packed.then_some(Start::Later(n_past))
+    let Some((next_stamp, next)) = timeline.nodes.range(stop.stamp.saturating_add(1)..).next()
+    else {
+        return true;
+    };
+    let is_direct = next.incoming.iter().any(|entry| {
+        entry.from.stamp == stop.stamp && matches!(entry.kind, Kind::Change | Kind::Merge)
+    });
+    *next_stamp > stamp && (is_direct || next.number <= stop.number.saturating_add(1))
+}
+
+/// Returns whether release 0.4.0 may have thinned the versions before one.
+fn is_inferred(timeline: &Timeline, stop: Stop) -> bool {
+    timeline.nodes.get(&stop.stamp).is_none_or(|node| {
+        let mut incoming = node.incoming.iter();
+        incoming.any(|entry| entry.kind == Kind::Inferred && entry.lines.is_some())
+    })
 }

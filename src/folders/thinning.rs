@@ -1,16 +1,17 @@
-//! Releases the versions that a folder no longer keeps, after packing the files that only they have.
+//! Releases the versions that a folder no longer keeps, once the journal can rebuild them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 
 use cluster_types::Cid;
-use ipld::edit::Entries;
 use tracing::debug;
 
 use crate::Job;
 use crate::error::Result;
-use crate::folder::{Folder, Pack, Placement, Version, heads_among};
+use crate::folder::{Folder, Version, heads_among};
 use crate::host::{Contact, Need, Progress};
-use crate::packs::{DAY, HISTORY, PackEntry};
+use crate::journal::{DAY, Entry, HISTORY, Journal, Key, Kind, Line, Stop};
+use crate::timeline::{Unstored, unstored_steps};
 
 const SECOND: u64 = 1_000_000;
 const HOUR: u64 = 3600 * SECOND;
@@ -22,10 +23,13 @@ const N_LATEST: usize = 10;
 /// It is below the `KEEP` of 100 in the claims of a folder.
 const MANY_VERSIONS: usize = 80;
 
+/// Up to this many versions stay pinned as ancestors for a member that cannot read journals.
+const MAX_HELD_VERSIONS: usize = 1000;
+
 /// How long a replaced version stays for its readers.
 const GRACE: u64 = 10 * SECOND;
 
-/// Versions are packed together, once there are this many or one has waited this long.
+/// Versions are released together, once there are this many or one has waited this long.
 const BATCH_VERSIONS: usize = 16;
 const BATCH_DELAY: u64 = 600 * SECOND;
 
@@ -47,15 +51,6 @@ impl Surplus<'_> {
             Need::Acknowledged
         }
     }
-}
-
-/// An entry for a pack.
-struct Packing<'a> {
-    entry: PackEntry,
-    /// The version whose release makes the entry necessary.
-    surplus: Surplus<'a>,
-    /// Whether the entry has that version's own files, so that the release must wait for it.
-    is_own: bool,
 }
 
 /// Returns the versions that a folder does not keep at the time `now`, the oldest first.
@@ -107,7 +102,7 @@ fn find_surplus(folder: &Folder, now: u64) -> Vec<Surplus<'_>> {
 }
 
 /// What one round of thinning knows.
-struct Round<'a> {
+pub(crate) struct Round<'a> {
     folder: &'a Folder,
     heads: Vec<&'a Version>,
     contact: Contact,
@@ -119,6 +114,28 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
+    pub(crate) fn new(folder: &'a Folder, contact: Contact, time: Option<u64>) -> Self {
+        Self {
+            heads: heads_among(folder.versions.iter().collect()),
+            folder,
+            contact,
+            time,
+            replicas: HashMap::new(),
+            progress: Progress::Done,
+        }
+    }
+
+    /// Returns whether no merge is to be expected.
+    pub(crate) fn is_merged(&self) -> bool {
+        self.contact == Contact::Complete && self.heads.len() == 1
+    }
+
+    /// Returns whether the history of what was replaced at a stamp is no longer kept.
+    fn has_expired(&self, stamp: u64) -> bool {
+        self.time
+            .is_some_and(|now| now.saturating_sub(stamp) >= HISTORY + DAY)
+    }
+
     fn now(&self) -> u64 {
         self.time.unwrap_or_else(|| self.folder.last_stamp())
     }
@@ -150,7 +167,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns whether these versions are worth a new pack.
+    /// Returns whether these versions are worth a write to the journal.
     fn is_batch(&self, surplus: &[Surplus<'_>]) -> bool {
         surplus.len() >= BATCH_VERSIONS
             || self.folder.keep().is_some()
@@ -158,7 +175,7 @@ impl<'a> Round<'a> {
     }
 
     /// Returns whether a merge may yet need a version as its ancestor.
-    fn may_be_ancestor(&self, version: &Version, writer: &str) -> bool {
+    pub(crate) fn may_be_ancestor(&self, version: &Version, writer: &str) -> bool {
         let heirs = self.heads.iter().filter(|it| it.descends_from(version));
         let may_be_known_elsewhere = match self.contact {
             Contact::Complete => false,
@@ -181,8 +198,8 @@ impl Job<'_> {
 
         let n_kept = folder.keep().map_or(N_LATEST, |keep| keep as usize);
         let has_orphans = folder.versions.iter().any(|it| it.claim.is_none());
-        let may_have_work =
-            folder.versions.len() > n_kept || has_orphans || !folder.packs.is_empty();
+        let has_days = !folder.journal.is_empty() || !folder.packs.is_empty();
+        let may_have_work = folder.versions.len() > n_kept || has_orphans || has_days;
         if !folder.is_folder() || !may_have_work {
             return Ok(Progress::Done);
         }
@@ -190,195 +207,172 @@ impl Job<'_> {
         // The versions that the members have just sent must be among those that are judged.
         let contact = self.host.contact().await;
         let folder = self.read().await?;
-        let mut round = Round {
-            heads: heads_among(folder.versions.iter().collect()),
-            folder: &folder,
-            contact,
-            time: self.host.agreed_time().await,
-            replicas: HashMap::new(),
-            progress: Progress::Done,
-        };
+        let mut round = Round::new(&folder, contact, self.host.agreed_time().await);
+        if self.repeat_deletions(&folder, round.is_merged()).await? == Progress::Waiting {
+            return Ok(Progress::Waiting);
+        }
 
-        self.drop_packs(&mut round).await?;
         let due = round.due_versions();
-        self.release_or_pack(due, &mut round).await?;
+        let is_pruned = folder.keep().is_some() && round.is_merged();
+        let first_day = if is_pruned {
+            0
+        } else {
+            first_day_with_work(&folder, &due)
+        };
+        let journal = self.read_journal(&folder, first_day).await?;
+        let new = self.release_recorded(&due, &journal, &mut round).await?;
+
+        if is_pruned {
+            round.progress &= self.prune(&journal).await?;
+        } else if let Some(latest) = folder.latest() {
+            round.progress &= self
+                .extend_journal(&journal, new, &latest.placement)
+                .await?;
+        }
         Ok(round.progress)
     }
 
-    async fn release_or_pack(&self, due: Vec<Surplus<'_>>, round: &mut Round<'_>) -> Result<()> {
-        let mut by_day: BTreeMap<u64, Vec<Packing<'_>>> = BTreeMap::new();
-        let mut add = |entry: PackEntry, surplus, is_own| {
-            by_day.entry(entry.until / DAY).or_default().push(Packing {
-                entry,
-                surplus,
-                is_own,
-            });
-        };
-
-        for &surplus in &due {
-            if !self
-                .has_replicas(surplus.heir.cid, surplus.need(), round)
-                .await
+    /// Releases the versions whose entries have replicas. Returns the entries that the others lack.
+    async fn release_recorded(
+        &self,
+        due: &[Surplus<'_>],
+        journal: &Journal,
+        round: &mut Round<'_>,
+    ) -> Result<Vec<Arc<Entry>>> {
+        let steps = unstored_steps(round.folder, journal);
+        let mut new = BTreeMap::new();
+        for surplus in due {
+            let Surplus { version, heir, .. } = *surplus;
+            if self.is_held(version, round)
+                || !self.has_replicas(heir.cid, surplus.need(), round).await
             {
                 continue;
             }
 
-            if let Some(entry) = self.entry_of_predecessor(&surplus, &due, round).await {
-                add(entry, surplus, false);
-            }
-            match self.entry_to_pack(&surplus, round).await {
-                Ok(Some(entry)) => add(entry, surplus, true),
-                Ok(None) => self.release(surplus.version).await?,
+            match self.lacking_entries(surplus, &steps, journal, round).await {
+                Ok(lacking) if lacking.is_empty() => {
+                    if self.are_entries_replicated(surplus, journal, round).await {
+                        self.release(version).await?;
+                    }
+                }
+                Ok(lacking) => new.extend(lacking.into_iter().map(|it| (it.key(), it))),
                 Err(cause) => {
-                    debug!(target: "cluster", "a version of {} stays for now: {cause}", self.name);
+                    debug!(target: "cluster", "a version of {} stays for now: {cause}", self.id);
                     round.progress = Progress::Waiting;
                 }
             }
         }
-
-        for (day, entries) in by_day {
-            self.pack(day, entries, round).await?;
-            round.progress = Progress::Waiting;
-        }
-        Ok(())
+        Ok(new.into_values().collect())
     }
 
-    /// Returns what must be kept of a version, if anything.
-    async fn entry_to_pack(
+    /// Returns whether a member that cannot read journals may need a version for a merge.
+    fn is_held(&self, version: &Version, round: &Round<'_>) -> bool {
+        round.contact != Contact::Complete
+            && round.folder.versions.len() < MAX_HELD_VERSIONS
+            && round.may_be_ancestor(version, &self.host.writer())
+            && self.host.awaits_earlier_release()
+    }
+
+    /// Returns the entries that must be stored before a version goes.
+    async fn lacking_entries(
         &self,
         surplus: &Surplus<'_>,
+        steps: &[Unstored<'_>],
+        journal: &Journal,
         round: &Round<'_>,
-    ) -> Result<Option<PackEntry>> {
-        let version = surplus.version;
-        let is_whole = round.may_be_ancestor(version, &self.host.writer());
-        let is_too_old = round.time.is_some() && round.age_of(surplus) >= HISTORY + DAY;
-        if is_too_old || !is_whole && round.folder.keep().is_some() {
-            return Ok(None);
-        }
-
+    ) -> Result<Vec<Arc<Entry>>> {
+        let Surplus { version, next, .. } = *surplus;
+        let mut lacking = Vec::new();
         let is_stored = version.was_stored()
             || self
                 .host
                 .has_replicas(version.cid, Need::Acknowledged)
                 .await;
-        if !is_stored {
-            return Ok(None);
+        if round.has_expired(next.stamp) || !is_stored {
+            return Ok(lacking);
         }
-        match self.entry_for(version, surplus.next, is_whole).await {
-            Err(_) if !self.is_available(version.cid).await? => Ok(None),
-            entry => entry,
+
+        if round.may_be_ancestor(version, &self.host.writer()) && !self.is_lost(version.cid).await?
+        {
+            let ancestor = self.ancestor_entry(version, next).await?;
+            let is_kept = |key: &Key| key.1 == version.stamp && key.2 == ancestor.key().2;
+            if !journal.entries.keys().any(is_kept) {
+                lacking.push(Arc::new(ancestor));
+            }
         }
+        if round.folder.keep().is_some() {
+            return Ok(lacking);
+        }
+
+        let is_adjacent = |step: &&Unstored<'_>| touches(step.key(), version.stamp);
+        let mut adjacent: Vec<&Unstored<'_>> = steps.iter().filter(is_adjacent).collect();
+        let known = journal.entries.keys().copied();
+        let mut known = known.chain(steps.iter().map(Unstored::key));
+        let has_next = known.any(|(_, from, purpose)| from == version.stamp && purpose == 0);
+        let replacement = Unstored::replacing(version, next);
+        if !has_next && version.stamp < next.stamp {
+            adjacent.push(&replacement);
+        }
+
+        for step in adjacent
+            .into_iter()
+            .filter(|it| !round.has_expired(it.key().0))
+        {
+            lacking.extend(self.compare(step).await?);
+        }
+        Ok(lacking)
     }
 
-    /// Returns what a version has dropped of the kept one before it. Without that entry, nothing
-    /// would tell until when the kept one was current.
-    async fn entry_of_predecessor(
+    async fn ancestor_entry(&self, version: &Version, next: &Version) -> Result<Entry> {
+        let to = Stop {
+            stamp: next.stamp.max(version.stamp.saturating_add(1)),
+            number: next.number,
+        };
+        let whole = Line::new(Vec::new(), Some(self.root_item(version.cid).await?), None);
+        let kind = Kind::Ancestor(version.seen.clone());
+        Ok(Entry::new(version.stop(), to, kind, Some(vec![whole])))
+    }
+
+    async fn are_entries_replicated(
         &self,
         surplus: &Surplus<'_>,
-        due: &[Surplus<'_>],
-        round: &Round<'_>,
-    ) -> Option<PackEntry> {
-        let version = surplus.version;
-        let is_recent = round.now().saturating_sub(version.stamp) < HISTORY;
-        if round.folder.keep().is_some() || !is_recent || !version.was_stored() {
-            return None;
-        }
-
-        let before = round.folder.versions.iter().rfind(|it| {
-            let is_adjacent = it.number.checked_add(1) == Some(version.number);
-            is_adjacent && it.was_stored() && version.descends_from(it)
-        })?;
-        if due.iter().any(|it| std::ptr::eq(it.version, before)) {
-            return None;
-        }
-
-        // No file depends on this entry, so a version that cannot be read delays nothing.
-        self.entry_for(before, version, false).await.ok()?
-    }
-
-    /// Releases the versions whose entries a replicated pack of that day has, and packs the others.
-    async fn pack(&self, day: u64, entries: Vec<Packing<'_>>, round: &mut Round<'_>) -> Result<()> {
-        let packs = self.packs_of(round.folder, day).await;
-        let mut new = Entries::new();
-        let mut placement = Placement::default();
-        for packing in entries {
-            let Packing { entry, surplus, .. } = &packing;
-            let has_entry = |it: &PackEntry| {
-                it.from == entry.from && (it.seen.is_some() || it.name() == entry.name())
-            };
-            let packed = packs.iter().find(|(_, all)| all.iter().any(has_entry));
-            match packed {
-                Some(_) if !packing.is_own => {}
-                Some((pack, _)) if self.has_replicas(pack.cid, surplus.need(), round).await => {
-                    self.release(surplus.version).await?;
-                }
-                Some(_) => {}
-                None => {
-                    placement.clone_from(&surplus.heir.placement);
-                    new.insert(entry.name(), entry.tree);
-                }
+        journal: &Journal,
+        round: &mut Round<'_>,
+    ) -> bool {
+        let stamp = surplus.version.stamp;
+        let later = journal.entries.range((stamp, 0, 0)..);
+        for (_, (_, segment)) in later.filter(|(key, _)| touches(**key, stamp)) {
+            if !self.has_replicas(*segment, surplus.need(), round).await {
+                return false;
             }
         }
-        if new.is_empty() {
-            return Ok(());
-        }
-
-        let earlier = packs.first().map(|(pack, _)| pack.cid);
-        for entry in packs.iter().flat_map(|(_, all)| all) {
-            new.insert(entry.name(), entry.tree);
-        }
-        let root = self.editor.directory(new, None)?;
-        self.store_pack(root.cid, day, &placement, earlier).await
+        true
     }
 
-    /// Returns the packs of a day that can be read, with their entries, the largest first.
-    async fn packs_of<'f>(&self, folder: &'f Folder, day: u64) -> Vec<(&'f Pack, Vec<PackEntry>)> {
-        let mut packs = Vec::new();
-        for pack in folder.packs.iter().filter(|pack| pack.day == day) {
-            if let Ok(entries) = self.read_pack(pack).await {
-                packs.push((pack, entries));
-            }
-        }
-        packs.sort_by_key(|(pack, entries)| (std::cmp::Reverse(entries.len()), pack.cid));
-        packs
-    }
-
-    /// Releases the packs that a larger one contains. With an explicit number of versions, a pack
-    /// serves only merges.
-    async fn drop_packs(&self, round: &mut Round<'_>) -> Result<()> {
-        let folder = round.folder;
-        let is_merged = round.contact == Contact::Complete && round.heads.len() == 1;
-        if folder.keep().is_some() && is_merged {
-            for pack in &folder.packs {
-                self.release_pack(pack).await?;
-            }
-            return Ok(());
-        }
-
-        let mut n_packs: BTreeMap<u64, usize> = BTreeMap::new();
+    /// Leaves a folder with an explicit number of versions only the entries between those.
+    async fn prune(&self, journal: &Journal) -> Result<Progress> {
+        let folder = self.read().await?;
         for pack in &folder.packs {
-            *n_packs.entry(pack.day).or_default() += 1;
+            self.release_day(pack).await?;
         }
 
-        let key = |entry: &PackEntry| (entry.name(), entry.tree.cid);
-        for (day, _) in n_packs.into_iter().filter(|(_, n)| *n > 1) {
-            let packs = self.packs_of(folder, day).await;
-            let Some(((largest, all), others)) = packs.split_first() else {
-                continue;
+        let is_pinned = |stop: Stop| folder.versions.iter().any(|it| it.stamp == stop.stamp);
+        let is_needed = |entry: &Entry| {
+            let first = if entry.from.stamp == 0 {
+                entry.to
+            } else {
+                entry.from
             };
+            entry.is_step() && (is_pinned(first) || entry.to.stamp > folder.last_stamp())
+        };
 
-            let all: HashSet<_> = all.iter().map(key).collect();
-            for (pack, entries) in others {
-                if entries.iter().all(|entry| all.contains(&key(entry)))
-                    && self
-                        .has_replicas(largest.cid, Need::Acknowledged, round)
-                        .await
-                {
-                    self.release_pack(pack).await?;
-                }
-            }
+        let mut progress = Progress::Done;
+        for segment in &journal.segments {
+            let surplus = segment.entries().filter(|entry| !is_needed(entry));
+            let changes = surplus.map(|entry| (entry.key(), None)).collect();
+            progress &= self.change_segment(&folder, segment, changes).await?;
         }
-        Ok(())
+        Ok(progress)
     }
 
     /// Returns whether a pin has enough replicas. If not, the round must be repeated.
@@ -401,4 +395,18 @@ impl Job<'_> {
             .release(version.cid, version.parties.clone())
             .await?)
     }
+}
+
+/// Returns whether an entry begins or ends at a version.
+const fn touches((to, from, _): Key, stamp: u64) -> bool {
+    to == stamp || from == stamp
+}
+
+/// Returns the first day that can have an entry of a due version, or that has several segments.
+fn first_day_with_work(folder: &Folder, due: &[Surplus<'_>]) -> u64 {
+    let mut days = HashSet::new();
+    let repeated = folder.journal.iter().map(|pin| pin.day);
+    let repeated = repeated.filter(|day| !days.insert(*day));
+    let of_versions = due.iter().map(|surplus| surplus.version.stamp / DAY);
+    repeated.chain(of_versions).min().unwrap_or(u64::MAX)
 }

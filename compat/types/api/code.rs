@@ -29,6 +29,8 @@ pub enum Code {
     BadRequest,
     /// An upload has no file.
     NoParts,
+    /// A path does not have the content that the request requires.
+    Changed,
     /// The request exceeds the caller's quota.
     OverQuota,
     /// The caller has exceeded a rate, and may repeat its request later.
@@ -66,6 +68,7 @@ impl Code {
     pub const fn status(self) -> StatusCode {
         match self {
             Self::BadRequest | Self::NoParts => StatusCode::BAD_REQUEST,
+            Self::Changed => StatusCode::PRECONDITION_FAILED,
             Self::OverQuota => StatusCode::CONFLICT,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::Unauthorized | Self::TokenEnded => StatusCode::UNAUTHORIZED,
@@ -102,6 +105,7 @@ impl Code {
                 Self::TooManyRequests
             }
             (StatusCode::TOO_MANY_REQUESTS, _) => Self::TooManyRequests,
+            (StatusCode::PRECONDITION_FAILED, _) => Self::Changed,
             (StatusCode::BAD_REQUEST, _) => Self::BadRequest,
             (StatusCode::FORBIDDEN, text) if text.starts_with(FORBIDDEN) => Self::Forbidden,
             (StatusCode::UNAUTHORIZED, text) if text.contains(NAMED_TOKEN) => Self::TokenEnded,

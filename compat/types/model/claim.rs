@@ -178,6 +178,10 @@ impl Claim {
             return format!("the history of the folder {name:?}");
         }
 
+        if self.party.as_removed_folder().is_some() {
+            return "a folder in the trash".to_owned();
+        }
+
         let id = self.party.id();
         match self.party.kind() {
             PartyKind::Users => "the cluster's users".to_owned(),

@@ -10,10 +10,10 @@ use crate::go::time::Time;
 use crate::values::{ValueError, parse_duration};
 
 /// Maximum number of changes in one request.
-pub const MAX_FOLDER_CHANGES: usize = 1000;
+pub const MAX_FOLDER_CHANGES: usize = 100_000;
 
 /// One step of a request that changes a folder. Paths have slashes between their names, and start
-/// at the top of the folder.
+/// at the top of the folder. Bytes that are not UTF-8 are written as in [`crate::byte_text`].
 ///
 /// If `to` ends with a slash or is a directory, the source goes into it. Otherwise it gets that
 /// name. A source that ends with `/.` stands for the entries of a directory. Missing directories are
@@ -38,7 +38,7 @@ pub enum FolderChange {
         #[serde(default)]
         may_exist: bool,
     },
-    /// Moves or renames.
+    /// Moves or renames. A file that it replaces goes to the trash.
     Move {
         /// The source.
         from: String,
@@ -108,7 +108,7 @@ pub struct ChangedFolder {
     /// The version that has the changes.
     #[serde(flatten)]
     pub version: NameVersion,
-    /// The names of the shares that a removal has ended.
+    /// The names of the shares that a removal, or a move out of the folder, has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_links: Vec<String>,
     /// The names of the shares of enclosing directories that still show something removed.
@@ -132,6 +132,9 @@ impl From<NameVersion> for ChangedFolder {
 pub struct PathVersion {
     /// The number of a version of the folder that has had this content.
     pub version: u64,
+    /// The path from the top that the file had in that version, if it has moved since.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub moved_from: String,
     /// The time of the first kept version with this content.
     pub time: Time,
     /// What has become of the content.
@@ -145,8 +148,8 @@ pub struct PathVersion {
     pub size: u64,
     /// A CID and a percent-encoded path, at which the content can be read.
     pub source: String,
-    /// Present if a directory was rebuilt, because its version is not kept whole. It has every file
-    /// of the requested moment, and may have those that were added until this time.
+    /// Present if a directory was rebuilt from the history of release 0.4.0. It has every file of
+    /// the requested moment, and may have those that were added until this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub includes_until: Option<Time>,
 }
@@ -162,6 +165,7 @@ impl PathVersion {
     ) -> Self {
         Self {
             version,
+            moved_from: String::new(),
             time,
             state,
             cid: entry.cid,
@@ -205,9 +209,9 @@ impl RemovedPath {
 pub enum PathState {
     /// The latest version of the folder has it.
     Current,
-    /// The path has got other content.
+    /// The file has got other content.
     Replaced,
-    /// The path was removed or moved.
+    /// The file was removed, or has left the path.
     Removed,
 }
 

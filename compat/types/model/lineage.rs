@@ -11,6 +11,9 @@ pub const LINEAGE_KEY: &str = "folder-lineage";
 
 const FOLDER: &str = "successor/folder/";
 
+/// Release 0.4.0 ends the holds below [`FOLDER`] that it does not know, and leaves these alone.
+const JOURNAL: &str = "successor/journal/";
+
 /// For each writer, the stamp of its last change that a version contains.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -83,6 +86,31 @@ pub struct Lineage {
     /// The roots of the uploads of those requests.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub uploads: Vec<String>,
+    /// The stamps of the versions that it was made from. Release 0.4.0 has not recorded them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<u64>,
+    /// The stamp of the folder's first version, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub born: Option<u64>,
+    /// The name of the folder, unless that has always been its ID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<Title>,
+    /// The ID of the token whose requests the version has applied.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub author: String,
+    /// Whether the version has moved or removed something, and so has an entry in the journal from
+    /// the start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_events: bool,
+}
+
+/// A name that a folder was given. Of the titles in its versions, the greatest counts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Title {
+    /// The stamp of the request that gave the name.
+    pub stamp: u64,
+    /// The name.
+    pub name: String,
 }
 
 impl Lineage {
@@ -104,17 +132,20 @@ impl Lineage {
 pub enum FolderHold {
     /// It keeps the version with this stamp.
     Version(u64),
-    /// It keeps the files that were removed or replaced on this day since 1970.
+    /// It keeps a pack of release 0.4.0: the files that were removed or replaced on this day since
+    /// 1970.
     History(u64),
+    /// It keeps a part of the journal of this day since 1970.
+    Journal(u64),
 }
 
 impl FolderHold {
-    /// Returns the prefix of the metadata keys of one folder's holds, or of all.
-    pub fn key_prefix(name: Option<&str>) -> String {
-        match name {
-            Some(name) => format!("{CLAIM_PREFIX}{FOLDER}{name}/"),
-            None => format!("{CLAIM_PREFIX}{FOLDER}"),
-        }
+    /// Returns the prefixes of the metadata keys of one folder's holds, or of all.
+    pub fn key_prefixes(id: Option<&str>) -> [String; 2] {
+        [FOLDER, JOURNAL].map(|kind| match id {
+            Some(id) => format!("{CLAIM_PREFIX}{kind}{id}/"),
+            None => format!("{CLAIM_PREFIX}{kind}"),
+        })
     }
 
     /// Returns the party of this hold for the folder `name`.
@@ -122,11 +153,17 @@ impl FolderHold {
         Party(match self {
             Self::Version(stamp) => format!("{FOLDER}{name}/version/{stamp}"),
             Self::History(day) => format!("{FOLDER}{name}/history/{day}"),
+            Self::Journal(day) => format!("{JOURNAL}{name}/{day}"),
         })
     }
 
     /// Returns the name and the hold that a party stands for.
     pub fn of(party: &Party) -> Option<(&str, Self)> {
+        if let Some(rest) = party.0.strip_prefix(JOURNAL) {
+            let (name, day) = rest.split_once('/')?;
+            return Some((name, Self::Journal(day.parse().ok()?)));
+        }
+
         let (name, hold) = party.0.strip_prefix(FOLDER)?.split_once('/')?;
         let hold = match hold.split_once('/')? {
             ("version", stamp) => Self::Version(stamp.parse().ok()?),

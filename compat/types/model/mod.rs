@@ -62,6 +62,8 @@ mod share;
 pub(crate) mod space;
 mod status;
 mod token;
+mod trash;
+mod tree;
 pub(crate) mod value_error;
 mod version_claim;
 mod why;
@@ -110,7 +112,7 @@ pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
 pub use self::ipns_status::IpnsStatus;
 pub use self::length::{MAX_ID_BYTES, TooLong, check_id_length, excerpt};
 #[doc(hidden)]
-pub use self::lineage::{FolderHold, LINEAGE_KEY, Lineage, VersionVector};
+pub use self::lineage::{FolderHold, LINEAGE_KEY, Lineage, Title, VersionVector};
 pub use self::metric::{Alert, Metric};
 pub use self::misc::{
     Bandwidth, Bandwidths, Block, GcReport, GlobalRepoGc, IpfsRepoStat, KeptBlocks, RepoGc,
@@ -150,6 +152,11 @@ pub use self::status::TrackerStatus;
 pub use self::token::{
     CreatedToken, ListedToken, OWN_SCOPE, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest,
     check_publishable_names, check_token_name, parse_lifetime, parse_span, token_id_of,
+};
+pub use self::trash::{Deletion, RestoredItem, TrashItem, TrashKind};
+pub use self::tree::{
+    ChangedTree, MAX_NAME_BYTES, MAX_PATH_BYTES, MAX_PATH_DEPTH, Permission, TreeChange, TreeItem,
+    TreeQuery, TreeRequest,
 };
 pub use self::version_claim::{VersionClaim, check_published_name};
 pub use self::why::{About, Choice, Fetching, LONG_GONE_AFTER, MissingPeer, Summary, Why, WhyPeer};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Cid, FollowStatus, IpnsStatus, Lineage, Pin, VersionClaim, as_text, excerpt, parse_cid,
+    Cid, FollowStatus, IpnsStatus, Lineage, Pin, Title, VersionClaim, as_text, excerpt, parse_cid,
 };
 use crate::api;
 use crate::go::quote::quote;
@@ -25,6 +25,9 @@ pub const MAX_KEEP: u32 = 100;
 pub struct PublishedName {
     /// The name.
     pub name: String,
+    /// The ID under which the versions are stored, if that is not the name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub folder_id: String,
     /// How many versions are kept, including the current one.
     pub keep: u32,
     /// The current version, or `None` if no version has reached its replicas yet.
@@ -167,7 +170,8 @@ impl NameVersion {
 }
 
 impl PublishedName {
-    /// Returns the names whose versions are among `pins`, in alphabetical order.
+    /// Returns the folders and sites whose versions are among `pins`, in alphabetical order. Each has
+    /// its ID as its name.
     pub fn from_pins(pins: &[Pin]) -> Vec<Self> {
         let mut names: BTreeMap<String, BTreeMap<(u64, u64, String), NameVersion>> =
             BTreeMap::new();
@@ -238,6 +242,7 @@ impl PublishedName {
         versions.reverse();
         Self {
             name,
+            folder_id: String::new(),
             keep,
             current,
             latest,
@@ -245,6 +250,22 @@ impl PublishedName {
             ipns: None,
             follows: None,
         }
+    }
+
+    /// Returns the ID under which the versions are stored.
+    pub fn id(&self) -> &str {
+        if self.folder_id.is_empty() {
+            &self.name
+        } else {
+            &self.folder_id
+        }
+    }
+
+    /// Returns the last name that the folder was given, if any.
+    #[doc(hidden)]
+    pub fn title(&self) -> Option<&Title> {
+        let records = self.versions.iter().filter_map(|it| it.lineage.as_ref());
+        records.filter_map(|it| it.title.as_ref()).max()
     }
 
     /// Returns the version with a number or an ID, or the latest version with a CID.

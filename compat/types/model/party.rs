@@ -54,6 +54,7 @@ const KINDS: [(&str, PartyKind); 9] = [
 const HANDOVER: &str = "successor/handover";
 const SHARDED_ROOT: &str = "successor/root";
 const SHARE: &str = "successor/link/";
+const REMOVED_FOLDER: &str = "successor/removed/";
 
 /// Returns whether a text names a party of a known kind.
 pub(super) fn is_known(text: &str) -> bool {
@@ -153,6 +154,27 @@ impl Party {
         format!("{}{SHARE}", crate::CLAIM_PREFIX)
     }
 
+    /// Returns the party that takes the place of this one while its folder is in the trash. `stamp`
+    /// is the time of the removal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_removed_folder(&self, stamp: u64) -> Self {
+        Self(format!("{REMOVED_FOLDER}{stamp}/{self}"))
+    }
+
+    /// Returns the party and the stamp that [`Party::in_removed_folder`] was given.
+    #[doc(hidden)]
+    pub fn as_removed_folder(&self) -> Option<(Self, u64)> {
+        let (stamp, party) = self.0.strip_prefix(REMOVED_FOLDER)?.split_once('/')?;
+        Some((Self(party.to_owned()), stamp.parse().ok()?))
+    }
+
+    /// Returns the beginning of the metadata keys that mark the claims of removed folders.
+    #[doc(hidden)]
+    pub fn removed_folder_key_prefix() -> String {
+        format!("{}{REMOVED_FOLDER}", crate::CLAIM_PREFIX)
+    }
+
     /// Returns the party of a sharded upload with a random ID.
     pub fn upload(id: u64) -> Self {
         Self(format!("upload/{id:016x}"))
@@ -217,7 +239,7 @@ impl Party {
     /// Returns whether this party only waits for a successor or an upload, and may end at any moment.
     pub fn is_transient(&self) -> bool {
         let is_waiting = matches!(self.kind(), PartyKind::Successor | PartyKind::Upload);
-        is_waiting && super::FolderHold::of(self).is_none()
+        is_waiting && super::FolderHold::of(self).is_none() && self.as_removed_folder().is_none()
     }
 
     /// Returns whether this party is a part of the cluster itself.

@@ -21,6 +21,7 @@ impl Editor {
             return Ok(Entries::new());
         }
 
+        self.source().record_progress();
         let own_root = read(self.source(), own).await?;
         let other_root = read(self.source(), other).await?;
         let budget = &mut MemoryBudget::default();
@@ -44,6 +45,7 @@ impl Editor {
     }
 
     async fn load(&self, directory: Cid, budget: &mut MemoryBudget) -> Result<Entries, Error> {
+        self.source().record_progress();
         let loaded = Directory::read(self.source(), directory, budget).await?;
         let entries = loaded.entries.into_iter();
         Ok(entries

@@ -13,7 +13,10 @@ use super::sharded::SizeCache;
 use crate::read::directory::{self as listing, Child};
 use crate::read::{BlockSource, Error, Source};
 use crate::unixfs::{Kind, UnixFs};
-use crate::{DAG_PB, pb};
+use crate::{DAG_PB, RAW, pb};
+
+/// The multihash code of SHA-256.
+const SHA2_256: u64 = 0x12;
 
 /// The memory for blocks that have been read. They may have come from another machine.
 const MAX_CACHED_BYTES: usize = 16 << 20;
@@ -139,6 +142,7 @@ impl Editor {
             return Ok(None);
         }
 
+        self.source.record_progress();
         let name = byte_text::from_bytes(name);
         Ok(match listing::child(&self.source, parent, &name).await? {
             Child::Found(link) => Some(Item {
@@ -179,6 +183,23 @@ impl Editor {
         let mut blocks = Vec::new();
         let item = directory.write(&format, &mut blocks)?;
         self.keep(blocks)?;
+        Ok(item)
+    }
+
+    /// Creates a file of one raw block.
+    pub fn raw_file(&self, data: Bytes) -> Result<Item, Error> {
+        let hash = crate::hash::digest(SHA2_256, 32, &data);
+        let hash = hash.ok_or_else(|| Error::message("SHA-256 is not available"))?;
+        let item = Item {
+            cid: Cid::new_v1(RAW, hash),
+            tsize: data.len() as u64,
+        };
+
+        self.keep(vec![Block {
+            cid: item.cid,
+            data,
+            is_spare: false,
+        }])?;
         Ok(item)
     }
 
@@ -311,6 +332,10 @@ impl Editor {
                 });
             } else if seen.insert(cid) {
                 pending.push((cid, true));
+                if cid.codec() == RAW {
+                    continue;
+                }
+
                 // This module has encoded the block, so all its links can be read.
                 let _ = pb::each_link(data, |link| {
                     if new.blocks.contains_key(&link.cid) {

@@ -6,13 +6,13 @@ use std::borrow::Cow;
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
 /// Returns a name in NFC, in which names are compared.
-pub(crate) fn composed(name: &str) -> Cow<'_, str> {
+pub fn composed(name: &str) -> Cow<'_, str> {
     ComposingNormalizerBorrowed::new_nfc().normalize(name)
 }
 
-/// Returns a name as it is, and then its other normal forms. A peer compares bytes, so it is asked
-/// for each.
-pub(crate) fn all_of(name: &str) -> Vec<String> {
+/// Returns a name as it is, and then its other normal forms. An index compares bytes, so it is
+/// asked for each.
+pub fn all_of(name: &str) -> Vec<String> {
     let decomposed = DecomposingNormalizerBorrowed::new_nfd().normalize(name);
 
     let mut spellings = vec![name.to_owned()];
