@@ -55,6 +55,7 @@ pub struct Ping {
     follower: bool,
     snapshots: bool,
     folders: bool,
+    journals: bool,
 }
 
 impl Ping {
@@ -75,6 +76,11 @@ impl Ping {
     /// Returns whether the peer can coordinate the changes of folders.
     pub const fn has_folders(&self) -> bool {
         self.folders
+    }
+
+    /// Returns whether the peer knows the journals of folders, which release 0.4.0 does not.
+    pub const fn has_journals(&self) -> bool {
+        self.journals
     }
 
     pub const fn is_follower(&self) -> bool {

@@ -146,6 +146,7 @@ impl MetricPublisher {
             follower: self.config.follower_mode,
             snapshots: self.takes_snapshots,
             folders: !self.config.follower_mode,
+            journals: true,
             storage_failed_ms: self
                 .tracker
                 .storage_fault()
@@ -332,6 +333,8 @@ struct PingValue<'a> {
     /// Whether the peer can coordinate the changes of folders.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     folders: bool,
+    /// Whether the peer knows the journals of folders. Release 0.4.0 lacks this key.
+    journals: bool,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     storage_failed_ms: Option<u64>,
