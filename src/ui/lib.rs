@@ -45,7 +45,7 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: [Asset; 58] = assets! {
+const ASSETS: [Asset; 59] = assets! {
     "index.html": "text/html; charset=utf-8",
     "style.css": "text/css; charset=utf-8",
     "files.css": "text/css; charset=utf-8",
@@ -76,6 +76,7 @@ const ASSETS: [Asset; 58] = assets! {
     "move.js": "text/javascript; charset=utf-8",
     "overview.js": "text/javascript; charset=utf-8",
     "panel.js": "text/javascript; charset=utf-8",
+    "paths.js": "text/javascript; charset=utf-8",
     "peer.js": "text/javascript; charset=utf-8",
     "peers.js": "text/javascript; charset=utf-8",
     "people.js": "text/javascript; charset=utf-8",

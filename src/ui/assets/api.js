@@ -81,10 +81,15 @@ export function visibleText(text) {
   return text.replace(BIDI_CONTROLS, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`);
 }
 
-/** Parses JSON from the peer and makes its strings safe to display. @param {string} text @returns {any} */
-export function parse(text) {
+/**
+ * Parses JSON from the peer and makes its strings safe to display.
+ * @param {string} text
+ * @param {string} [exactKey] The key whose values stay as they are, because requests repeat them.
+ * @returns {any}
+ */
+export function parse(text, exactKey) {
   try {
-    return JSON.parse(text, (_, value) => (typeof value === 'string' ? visibleText(value) : value));
+    return JSON.parse(text, (key, value) => (typeof value === 'string' && key !== exactKey ? visibleText(value) : value));
   } catch {
     throw new Error(`The response of the peer is not valid: ${text.trim().slice(0, 100) || 'nothing'}`);
   }
@@ -261,10 +266,21 @@ export async function request(method, path, signal, headers, body) {
  * @template T
  * @param {string} path
  * @param {AbortSignal} [signal]
+ * @param {string} [exactKey] See `parse`.
  * @returns {Promise<T>}
  */
-export async function get(path, signal) {
-  return parse(await (await request('GET', path, signal)).text().catch(broken));
+export async function get(path, signal, exactKey) {
+  return parse(await (await request('GET', path, signal)).text().catch(broken), exactKey);
+}
+
+/**
+ * Sends a JSON document, and returns that of the response.
+ * @param {string} path
+ * @param {unknown} document
+ */
+export async function post(path, document) {
+  const response = await request('POST', path, undefined, { 'Content-Type': 'application/json' }, JSON.stringify(document));
+  return parse(await response.text().catch(broken));
 }
 
 /**
@@ -303,7 +319,7 @@ function isItem(line) {
 export async function page(path, signal) {
   const response = await request('GET', path, signal, STREAM_END);
   const text = await response.text().catch(broken);
-  const items = text.split('\n').filter((line) => line.trim()).map(parse).filter(isItem);
+  const items = text.split('\n').filter((line) => line.trim()).map((line) => parse(line)).filter(isItem);
   return { items, next: response.headers.get('X-Next-Cursor') };
 }
 

@@ -55,18 +55,26 @@ export function isKept(cid) {
 }
 
 /**
+ * Returns the name that the list shows, if that is one of the pin's own names, or else an empty string.
+ * @param {import('./types.js').FilePin | undefined} pin
+ */
+export function removableName(pin) {
+  const name = labelOf(pin);
+  const isFile = pin !== undefined && isSomebodysFile(pin);
+  return isFile && name === ownersLabel(pin) && namesOf(pin).includes(name) ? name : '';
+}
+
+/**
  * Removes a pin by the name that the list shows. Returns false if only that name goes, because the pin has another.
  * @param {string} cid
  * @param {import('./types.js').FilePin | undefined} pin
  */
 export async function unpinByName(cid, pin) {
   const route = `/pins/${encodeURIComponent(cid)}`;
-  const name = labelOf(pin);
-  const isFile = pin !== undefined && isSomebodysFile(pin);
-  const hasName = isFile && name === ownersLabel(pin) && namesOf(pin).includes(name);
+  const name = removableName(pin);
 
-  await request('DELETE', hasName ? `${route}/names?${new URLSearchParams({ name })}` : route);
-  return !hasName || !sharedNames(pin).length;
+  await request('DELETE', name ? `${route}/names?${new URLSearchParams({ name })}` : route);
+  return !name || !sharedNames(pin).length;
 }
 
 /** Renders the section "Needed by", unless only the users need the pin. @param {Claim[]} claims */

@@ -3,9 +3,10 @@
 
 import { may, siteHosts } from './about.js';
 import { errorText, note } from './dom.js';
-import { confirmChange, folderName, folderOf } from './folders.js';
-import { folderPath, isDirectory, keyOf, mayChange } from './items.js';
+import { confirmChange, ensureFolders } from './folders.js';
+import { isDirectory, keyOf, mayChange } from './items.js';
 import { mayMove, move } from './move.js';
+import { encodeName } from './paths.js';
 import { isPrivate } from './privacy.js';
 import { publishedNames } from './sources.js';
 import { upload, uploadToFolder } from './upload.js';
@@ -38,7 +39,7 @@ export function mayUpload(place) {
  * @param {Item | null | undefined} place
  */
 export function takesHidden(place) {
-  return isPrivate() && siteHosts().every(({ name }) => name !== place?.top.id);
+  return isPrivate() && siteHosts().every(({ name }) => name !== place?.top.published?.name);
 }
 
 /**
@@ -53,7 +54,8 @@ export async function uploadInto(selection, place) {
     } else if (!place) {
       await uploadToTop(selection);
     } else if (await confirmChange(place.top)) {
-      uploadToFolder(selection, await folderOf(place.top), `${folderPath(place)}/`);
+      await ensureFolders([place]);
+      uploadToFolder(selection, keyOf(place));
     }
   } catch (error) {
     note(`Nothing was uploaded. ${errorText(error)}`);
@@ -66,12 +68,13 @@ export async function uploadInto(selection, place) {
  */
 async function uploadToTop(selection) {
   /** @param {string} path */
-  const directoryOf = (path) => (path.includes('/') ? folderName(path.split('/')[0] ?? '') : '');
+  const directoryOf = (path) => path.slice(0, Math.max(path.indexOf('/'), 0)).normalize();
   const hasDirectory = selection.items.some(({ path }) => directoryOf(path));
   const names = hasDirectory && may('write') ? await publishedNames() : [];
 
   let { items, hidden } = selection;
-  for (const { name, latest } of names) {
+  for (const { name: exactName, latest } of names) {
+    const name = exactName.normalize();
     const inside = items.filter(({ path }) => directoryOf(path) === name);
     if (!latest || !inside.length) continue;
 
@@ -81,7 +84,7 @@ async function uploadToTop(selection) {
       items: inside.map(({ path, file }) => ({ path: below(path), file })),
       hidden: hidden.filter((path) => directoryOf(path) === name).map(below),
     };
-    uploadToFolder(part, name, '/');
+    uploadToFolder(part, encodeName(exactName));
     items = items.filter(({ path }) => directoryOf(path) !== name);
     hidden = hidden.filter((path) => directoryOf(path) !== name);
   }
@@ -154,7 +157,7 @@ function acceptRows(places, signal) {
     mark(null);
     if (place === undefined) return;
 
-    const message = await move(dragged, place, signal).catch(errorText);
+    const message = await move(dragged, place).catch(errorText);
     if (message) note(message);
   };
 

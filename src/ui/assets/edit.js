@@ -4,7 +4,8 @@
 import { request } from './api.js';
 import { claimsOf, isInternalKey, otherClaims, visibleMetadata } from './claims.js';
 import { counted, el, errorText, field, formDialog, peerSelect } from './dom.js';
-import { configureFolder } from './folders.js';
+import { changeTree } from './folders.js';
+import { printable } from './paths.js';
 import { apiDuration } from './values.js';
 
 /** The replication factor that means every peer. */
@@ -37,8 +38,9 @@ function copyFields(min, max) {
 /** Sets the number of copies of a folder's present and later versions. @param {string} name @param {import('./types.js').Pin} pin The pin of its latest version. */
 export function setFolderCopies(name, pin) {
   const copies = copyFields(pin.replication_factor_min, pin.replication_factor_max);
-  return formDialog(`Copies of “${name}”`, '', 'Save', copies.nodes, async () => {
-    await configureFolder(name, Object.fromEntries(new URLSearchParams(copies.query())));
+  return formDialog(`Copies of “${printable(name)}”`, '', 'Save', copies.nodes, async () => {
+    const options = Object.fromEntries(new URLSearchParams(copies.query()));
+    await changeTree([{ op: 'mkdir', path: name, may_exist: true }], options);
     return 'Saved.';
   });
 }

@@ -11,9 +11,9 @@ import {
   hrefOf,
   isAtTop,
   isDirectory,
+  isMovable,
   isOurs,
   keyOf,
-  mayChange,
   ownersOf,
 } from './items.js';
 import { thumbnailLoader } from './thumbnails.js';
@@ -304,7 +304,7 @@ export class FileList {
 
     return el(
       'tr',
-      { role: 'row', 'data-key': key, draggable: String(mayChange(item)) },
+      { role: 'row', 'data-key': key, draggable: String(isMovable(item)) },
       el('th', { scope: 'row', role: 'rowheader' }, title),
       el('td', { role: 'cell' }, item.size === null ? '–' : size(item.size)),
       el('td', { role: 'cell' }, time(item.time)),

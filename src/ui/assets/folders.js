@@ -1,65 +1,64 @@
 // @ts-check
-// Sends changes to folders. A pinned directory becomes a folder when it is first changed.
+// Sends changes to the tree of files. A pinned directory becomes a folder when it is first changed.
 
-import { hasScope } from './about.js';
-import { Refused, request } from './api.js';
-import { unpinByName, visibleMetadata } from './claims.js';
-import { sure } from './dom.js';
-import { announceChange } from './items.js';
+import { post } from './api.js';
+import { removableName, visibleMetadata } from './claims.js';
+import { counted, sure } from './dom.js';
+import { announceChange, ownersLabel } from './items.js';
+import { encodeName } from './paths.js';
 import { activeLinks } from './share.js';
 import { publishedNames } from './sources.js';
 
 /** @typedef {import('./items.js').Top} Top */
-/** @typedef {Record<string, string | boolean>} Change One step, as the REST API takes it. */
-
-/** Maximum number of changes in one request. */
-const MAX_CHANGES = 1000;
-
-/** Maximum length of a folder's name, with room for a number that makes it unique. */
-const MAX_NAME_LENGTH = 58;
+/** @typedef {import('./types.js').ChangedTree} ChangedTree */
+/** @typedef {import('./types.js').FilePin} FilePin */
+/** @typedef {Record<string, string | string[] | boolean>} Change One step, as the REST API takes it. */
 
 /**
- * Reduces a name to the characters that the names of folders and tokens may have.
- * @param {string} name
- */
-export function plainName(name) {
-  const unaccented = name.replaceAll('ß', 'ss').normalize('NFD').replace(/\p{M}/gu, '');
-  const dashed = unaccented.replace(/[^\w.-]+/g, '-');
-  return dashed.replace(/^[._-]+|-+$/g, '').slice(0, MAX_NAME_LENGTH);
-}
-
-/** @param {string} name */
-export function folderName(name) {
-  return plainName(name).toLowerCase();
-}
-
-/**
- * Applies changes to a folder.
- * @param {string} name
  * @param {Change[]} changes
  * @param {Record<string, string>} [options]
+ * @returns {Promise<ChangedTree>}
  */
-export async function changeFolder(name, changes, options = {}) {
-  const route = `/names/${name}/changes?${new URLSearchParams(options)}`;
+export async function changeTree(changes, options = {}) {
   try {
-    for (let start = 0; start < changes.length; start += MAX_CHANGES) {
-      const body = JSON.stringify(changes.slice(start, start + MAX_CHANGES));
-      await request('POST', route, undefined, { 'Content-Type': 'application/json' }, body);
-    }
+    return await post(`/tree/changes?${new URLSearchParams(options)}`, changes);
   } finally {
     announceChange();
   }
 }
 
 /**
- * Returns the name that a pinned directory gets as a folder.
- * @param {Top} top
+ * Returns a sentence about the links that changes have ended, or an empty string.
+ * @param {{ ended_links?: string[], folders?: ChangedTree['folders'] }[]} results
  */
-async function freeName(top) {
-  const taken = new Set((await publishedNames()).map(({ name }) => name));
-  const base = folderName(top.name) || 'folder';
+export function endedLinks(results) {
+  const parts = results.flatMap((result) => [result, ...(result.folders ?? [])]);
+  const { size } = new Set(parts.flatMap((part) => part.ended_links ?? []));
+  return size ? `This has ended ${counted(size, 'share link', 'share links')}.` : '';
+}
+
+/**
+ * Returns the changes that move a pin to a path, which must be free.
+ * @param {FilePin} pin
+ * @param {string} to
+ * @returns {Change[]}
+ */
+export function pinMove(pin, to) {
+  return [
+    { op: 'require', path: to, cids: [] },
+    { op: 'move_pin', cid: pin.cid, name: removableName(pin), to },
+  ];
+}
+
+/**
+ * Returns the name that a pinned directory gets as a folder.
+ * @param {FilePin} pin
+ */
+async function freeName(pin) {
+  const taken = new Set((await publishedNames()).map(({ name }) => name.normalize()));
+  const base = ownersLabel(pin).trim().replaceAll('/', '_') || 'folder';
   let name = base;
-  for (let n = 2; taken.has(name); n += 1) name = `${base}-${n}`;
+  for (let n = 2; taken.has(name.normalize()); n += 1) name = `${base}-${n}`;
   return name;
 }
 
@@ -72,7 +71,7 @@ export async function confirmChange(top) {
   const { pin } = top;
   if (!pin) return true;
 
-  const name = await freeName(top);
+  const name = await freeName(pin);
   const links = await activeLinks();
   const effects = [
     name !== top.name && `It will be called “${name}”.`,
@@ -88,42 +87,31 @@ export async function confirmChange(top) {
 }
 
 /**
- * Returns the name of the folder to which the changes of a top go.
- * @param {Top} top It becomes a folder if it is a pin.
+ * Turns the pinned directories that hold these items into folders, and updates the items.
+ * @param {import('./items.js').Item[]} items
  */
-export async function folderOf(top) {
-  const { pin } = top;
-  if (!pin) return top.id;
+export async function ensureFolders(items) {
+  /** @type {Map<string, string>} */
+  const ids = new Map();
+  for (const { top } of items) {
+    if (!top.pin) continue;
 
-  const name = await freeName(top);
-  await publishAs(name, pin, true);
-
-  followMove(`#/files/${top.id}`, `#/files/${name}`);
-  top.id = name;
-  top.pin = undefined;
-  await unpinMoved(pin.cid, pin);
-  return name;
+    top.id = ids.get(top.cid) ?? (await makeFolder(top.pin));
+    top.pin = undefined;
+    ids.set(top.cid, top.id);
+  }
 }
 
 /**
- * Publishes stored content under a new name, with its number of copies.
- * @param {string} name
- * @param {import('./types.js').Pin | import('./types.js').NameVersion} source
- * @param {boolean} isFolder A folder keeps its versions by age, and a site only its last five.
+ * Returns the encoded name of the new folder.
+ * @param {FilePin} pin
  */
-export async function publishAs(name, source, isFolder) {
-  const query = new URLSearchParams({ cid: source.cid, ...replicationOf(source) });
-  await request('POST', `/names/${name}?${query}`);
-  if (isFolder) await configureFolder(name, { keep: '0' });
-}
+async function makeFolder(pin) {
+  const name = await freeName(pin);
+  await changeTree(pinMove(pin, name), replicationOf(pin));
 
-/**
- * Changes the settings of a folder, and none of its entries.
- * @param {string} name
- * @param {Record<string, string>} options
- */
-export function configureFolder(name, options) {
-  return changeFolder(name, [{ op: 'mkdir', path: '', may_exist: true }], options);
+  followMove(`#/files/${pin.cid}`, `#/files/${encodeName(name)}`);
+  return encodeName(name);
 }
 
 /** @param {{ replication_factor_min: number, replication_factor_max: number }} source */
@@ -132,22 +120,6 @@ export function replicationOf(source) {
     'replication-min': String(source.replication_factor_min),
     'replication-max': String(source.replication_factor_max),
   };
-}
-
-/**
- * Removes the user's pin of content that a folder has taken over.
- * @param {string} cid
- * @param {import('./types.js').FilePin | undefined} pin
- */
-export async function unpinMoved(cid, pin) {
-  const isUnpinned = await unpinByName(cid, pin);
-  announceChange();
-  if (!isUnpinned || !hasScope('admin')) return;
-
-  // The peer refuses this while a member is offline. The trash then lists the pin, which is harmless.
-  request('DELETE', `/removed/${cid}`).catch((error) => {
-    if (!(error instanceof Refused)) throw error;
-  });
 }
 
 /**

@@ -4,7 +4,7 @@
 import { action, el } from './dom.js';
 import { download } from './download.js';
 import { actionIcon } from './icons.js';
-import { isDirectory, mayChange, mayDownload, mayRemove, mayShare } from './items.js';
+import { isDirectory, isMovable, mayChange, mayDownload, mayRemove, mayShare } from './items.js';
 import { chooseAndMove } from './move.js';
 import { remove } from './remove.js';
 import { rename } from './rename.js';
@@ -23,7 +23,7 @@ const ACTIONS = {
   Download: { isAllowed: mayDownload, run: download },
   Share: { isAllowed: mayShare, run: async ([item]) => item && share(item) },
   Rename: { isAllowed: mayChange, run: async ([item], signal) => item && rename(item, signal) },
-  Move: { isAllowed: mayChange, run: chooseAndMove },
+  Move: { isAllowed: isMovable, run: chooseAndMove },
   Remove: { isAllowed: mayRemove, run: remove },
 };
 

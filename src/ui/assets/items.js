@@ -2,9 +2,9 @@
 // What the file browser shows: folders and pins at the top, and the entries inside them.
 
 import { isPublisher, may, mayUnpin } from './about.js';
-import { visibleText } from './api.js';
-import { decode, short } from './dom.js';
+import { short } from './dom.js';
 import { labelOf } from './file-info.js';
+import { decodePath, encodeName, printable } from './paths.js';
 
 /** @typedef {import('./types.js').Entry} Entry */
 /** @typedef {import('./types.js').FilePin} FilePin */
@@ -13,7 +13,7 @@ import { labelOf } from './file-info.js';
 /**
  * A row of the top list. It is a published name, a pin, or else content that is not pinned.
  * @typedef {object} Top
- * @property {string} id The name or the CID, as it stands in the address.
+ * @property {string} id The percent-encoded name or the CID, as it stands in the address.
  * @property {string} cid
  * @property {string} name
  * @property {PublishedName} [published]
@@ -107,15 +107,15 @@ export function latestVersion({ latest, current, versions }) {
 }
 
 /**
- * Returns the name that a pin's owner has given it. The pin itself shows that of a folder's version
- * if it is one too.
+ * Returns the name that a pin's owner has given it. The pin itself may show another one if the
+ * cluster needs it too.
  * @param {FilePin} pin
  */
 export function ownersLabel(pin) {
   const parties = partiesOf(pin);
   const owner = parties.find((party) => OWNER.test(party));
-  const isVersion = parties.some((party) => party.startsWith('name/'));
-  if (isOurs(pin) || !owner || !isVersion) return labelOf(pin);
+  const hasOnlyOwners = parties.every((party) => OWNER.test(party));
+  if (isOurs(pin) || !owner || hasOnlyOwners) return labelOf(pin);
 
   try {
     return String(JSON.parse(pin.metadata?.[CLAIM_PREFIX + owner] ?? '').name ?? labelOf(pin));
@@ -147,10 +147,10 @@ export function pinItem(pin) {
  * @returns {Item}
  */
 export function nameItem(published, version, pin) {
-  const { name } = published;
+  const name = printable(published.name);
   return {
     ...bareItem(version.cid, name),
-    top: { id: name, cid: version.cid, name, published, earlier: [] },
+    top: { id: encodeName(published.name), cid: version.cid, name, published, earlier: [] },
     kind: pin?.file.kind ?? 'directory',
     size: pin?.file.size ?? null,
     time: version.published_at,
@@ -194,7 +194,7 @@ export function entryItem(parent, entry) {
  */
 export function ancestorsOf({ top, segments }) {
   return segments.map((_, depth) => ({
-    ...bareItem('', depth ? visibleText(decode(segments[depth - 1] ?? '')) : top.name),
+    ...bareItem('', depth ? printable(decodePath(segments[depth - 1] ?? '')) : top.name),
     top,
     segments: segments.slice(0, depth),
     kind: 'directory',
@@ -242,21 +242,19 @@ export function contentPath({ top, segments }) {
 }
 
 /**
- * Returns the exact path of an item in its folder. Throws if it is not UTF-8.
+ * Returns the path of a folder, or of an item in one, as a change takes it.
  * @param {Item} item
  */
-export function folderPath({ segments }) {
-  return decodeURIComponent(segments.join('/'));
+export function treePath(item) {
+  return decodePath(keyOf(item));
 }
 
-/** @param {Item} item */
-function hasTextPath(item) {
-  try {
-    folderPath(item);
-    return true;
-  } catch {
-    return false;
-  }
+/**
+ * @param {Item | null} parent Null is the top.
+ * @param {string} name
+ */
+export function pathIn(parent, name) {
+  return parent ? `${treePath(parent)}/${name}` : name;
 }
 
 /**
@@ -266,7 +264,15 @@ function hasTextPath(item) {
 export function mayChange(item) {
   const { published, pin } = item.top;
   const isChangeable = published ? !published.follows : isOurs(pin);
-  return may('write') && isChangeable && hasTextPath(item);
+  return may('write') && isChangeable;
+}
+
+/**
+ * A folder can only be renamed.
+ * @param {Item} item
+ */
+export function isMovable(item) {
+  return mayChange(item) && !(isAtTop(item) && item.top.published);
 }
 
 /** @param {Item} item */

@@ -3,25 +3,14 @@
 
 import { isGuest, isLoopback, isPublisher, may, shareLink, siteAddress } from './about.js';
 import { isAbort } from './api.js';
-import {
-  action,
-  copy,
-  decode,
-  el,
-  errorText,
-  fact,
-  fill,
-  label,
-  named,
-  renewing,
-  time,
-} from './dom.js';
+import { action, copy, el, errorText, fact, fill, label, named, renewing, time } from './dom.js';
 import { savedName } from './download.js';
 import { icon } from './icons.js';
 import { ALL_VERBS, iconControl, itemButtons } from './item-buttons.js';
-import { isAtTop, keyOf, ownersOf } from './items.js';
+import { isAtTop, ownersOf } from './items.js';
+import { decodePath } from './paths.js';
 import { pinStatus } from './pin-status.js';
-import { activeLinks, endLink } from './share.js';
+import { activeLinks, endLink, isLinkInto } from './share.js';
 import { size } from './values.js';
 import { versionList } from './versions.js';
 
@@ -154,11 +143,11 @@ async function sharing(item, signal) {
  * @param {import('./types.js').Token} link
  * @param {Item} item
  */
-function isLinkTo({ share = '' }, item) {
+function isLinkTo(link, item) {
   const { id, published } = item.top;
-  const [root, ...segments] = share.split('/');
-  const isInTop = root === id || published?.versions.some(({ cid }) => cid === root);
-  return isInTop && decode([id, ...segments].join('/')) === decode(keyOf(item));
+  const [root, ...segments] = (link.share ?? '').split('/');
+  const isInTop = published ? isLinkInto(link, published) : root === id;
+  return isInTop && decodePath(segments.join('/')) === decodePath(item.segments.join('/'));
 }
 
 /**

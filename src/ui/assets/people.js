@@ -17,7 +17,6 @@ import {
   table,
   time,
 } from './dom.js';
-import { plainName } from './folders.js';
 import { isActive, secretField } from './share.js';
 import { showSignInLink } from './sign-in.js';
 import { apiDuration, size } from './values.js';
@@ -252,4 +251,14 @@ async function endAccess(name) {
 
   const { warning } = await (await request('DELETE', `/tokens/${encodeURIComponent(name)}`)).json();
   return `The access of “${name}” has ended. ${warning ?? ''}`;
+}
+
+/**
+ * Reduces a name to the characters and the length that the name of a token may have.
+ * @param {string} name
+ */
+function plainName(name) {
+  const unaccented = name.replaceAll('ß', 'ss').normalize('NFD').replace(/\p{M}/gu, '');
+  const dashed = unaccented.replace(/[^\w.-]+/g, '-');
+  return dashed.replace(/^[._-]+|-+$/g, '').slice(0, 64);
 }

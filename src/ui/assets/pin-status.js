@@ -9,7 +9,7 @@ import { action, badge, details, el, errorText, fact, fill, isBad, named, peerLi
 import { editPin, moveReplica, setFolderCopies } from './edit.js';
 import { percentages } from './file-info.js';
 import { health } from './health.js';
-import { announceChange, isAtTop, isSomebodysFile, mayChange } from './items.js';
+import { announceChange, isAtTop, isSomebodysFile, mayChange, treePath } from './items.js';
 import { isPrivate } from './privacy.js';
 import { notFound, remedy } from './remedy.js';
 import { size } from './values.js';
@@ -41,7 +41,7 @@ export function pinStatus(currentItem, { signal, onEvent }) {
     return 'Trying again.';
   });
   const edit = action('Edit', announceChange, async () => (pin ? editPin(pin, currentItem().top.name, signal) : undefined));
-  const setCopies = action('Set copies', null, async () => (pin ? setFolderCopies(currentItem().top.id, pin) : undefined));
+  const setCopies = action('Set copies', null, async () => (pin ? setFolderCopies(treePath(currentItem()), pin) : undefined));
   const move = action('Move a copy', () => renew(), async () => (pin ? moveReplica(pin, (await health(signal)).peers) : undefined));
   for (const button of [again, edit, setCopies, move]) button.hidden = true;
   const needed = el('div');

@@ -2,16 +2,18 @@
 // The list of the cluster's problems: one line and one button for each cause.
 
 import { may } from './about.js';
-import { request } from './api.js';
+import { lines, request } from './api.js';
 import { action, counted, details, el, fill, label, pinLink, set, sure } from './dom.js';
 import { healthChanges, latestHealth, renewHealth } from './health.js';
+import { printable } from './paths.js';
+import { deleteForGood, listed } from './trash.js';
 
 /** @typedef {import('./types.js').Headline} Headline */
 
 /** Maximum number of files that are named for one problem. */
 const MAX_NAMED = 3;
 
-const FOR_GOOD = 'Removed files are deleted for good, and can no longer be restored.';
+const FOR_GOOD = 'Removed files are deleted for good, and can no longer be restored. Files from a folder stay until you empty the trash.';
 
 /** The colour and the label of each severity. @type {Record<string, [string, string]>} */
 const SEVERITIES = { critical: ['bad', 'critical'], warning: ['busy', 'warning'] };
@@ -68,17 +70,21 @@ export function freeSpaceButton() {
   return action('Free space', renewHealth, freeSpace, 'primary');
 }
 
+/** Deletes the removed pins and the removed folders, as `gc` of ctl does. */
 async function freeSpace() {
-  if (!(await sure('Free space?', FOR_GOOD, 'Delete them'))) return;
-  if (await collectGarbage()) return 'Deleted the removed files.';
+  /** @type {import('./types.js').TrashItem[]} */
+  const folders = [];
+  for await (const item of lines('/trash')) if (item.kind === 'folder') folders.push(item);
+
+  const names = listed('These removed folders go too', folders.map(({ path }) => `“${printable(path)}”`));
+  if (!(await sure('Free space?', `${FOR_GOOD} ${names}`, 'Delete them'))) return;
+
+  const report = folders.length ? await deleteForGood(folders) : '';
+  if (await collectGarbage()) return `Deleted the removed files. ${report}`;
+  if (report) return report;
 
   location.hash = '#/pins?order=-size';
-  return 'No removed file was taking space. Remove some of these, or raise the limit with “up --storage”.';
-}
-
-export async function emptyTrash() {
-  if (!(await sure('Empty the trash?', `${FOR_GOOD} Files from a folder stay in its history, unless you delete them first.`, 'Empty trash'))) return;
-  return (await collectGarbage()) ? 'Deleted the removed files.' : 'No removed file was taking space.';
+  return 'Nothing was freed. Empty the trash, remove some of these, or raise the limit with “up --storage”.';
 }
 
 /** Returns whether anything was deleted. */

@@ -6,17 +6,17 @@ import { collect, Refused, request } from './api.js';
 import { isKept, removalWarning, unpinByName } from './claims.js';
 import { counted, errorText, note, sure } from './dom.js';
 import { batches, sharedNames } from './file-info.js';
-import { changeFolder, confirmChange, folderOf, restOfAddress } from './folders.js';
+import { changeTree, confirmChange, endedLinks, ensureFolders, restOfAddress } from './folders.js';
 import {
   ancestorsOf,
   announceChange,
-  folderPath,
   hrefOf,
   isAtTop,
   isOnlyOfGuests,
   keyOf,
+  treePath,
 } from './items.js';
-import { undoUnpins } from './restore.js';
+import { undoRemoval } from './restore.js';
 
 /** @typedef {import('./items.js').Item} Item */
 
@@ -25,7 +25,7 @@ import { undoUnpins } from './restore.js';
  * @typedef {object} Removed
  * @property {Item[]} items
  * @property {{ cid: string, name: string }[]} pins The pins to restore.
- * @property {(() => Promise<void>)[]} undoSteps The changes that bring back entries of folders.
+ * @property {import('./types.js').ChangedTree[]} changes The results of removals from the tree.
  */
 
 /** Maximum number of items that a confirmation names. */
@@ -74,7 +74,7 @@ export async function remove(items, signal) {
   if (!(await sure(`Remove ${nameOfAll(items)}?`, await effects(items, signal), 'Remove'))) return;
 
   /** @type {Removed} */
-  const removed = { items: [], pins: [], undoSteps: [] };
+  const removed = { items: [], pins: [], changes: [] };
   let failure = '';
   for (const group of groups) {
     try {
@@ -89,11 +89,14 @@ export async function remove(items, signal) {
 
   const sentences = [
     `Removed ${nameOfAll(removed.items)}.`,
+    endedLinks(removed.changes),
     failure && `The others failed: ${failure}`,
     await keptContent(removed.items),
   ];
-  const canUndo = removed.pins.length + removed.undoSteps.length > 0;
-  note(sentences.join(' '), canUndo ? { label: 'Undo', run: () => undo(removed) } : undefined);
+  const ids = removed.changes.flatMap((changed) => changed.removed).filter(Boolean);
+  const undo = () => undoRemoval(ids, removed.items.map(treePath), removed.pins);
+  const canUndo = ids.length + removed.pins.length > 0;
+  note(sentences.filter(Boolean).join(' '), canUndo ? { label: 'Undo', run: undo } : undefined);
 }
 
 /**
@@ -105,25 +108,26 @@ async function removeGroup(group, removed) {
   if (!first) return;
 
   const { top, name } = first;
-  if (!isAtTop(first)) {
-    const folder = await folderOf(top);
-    const paths = group.map((item) => ({ path: folderPath(item), cid: item.cid }));
-    await changeFolder(
-      folder,
-      paths.map(({ path, cid }) => ({ op: 'remove', path, recursive: true, expect: cid })),
-    );
-    const links = paths.map(({ path, cid }) => ({ op: 'link', cid, to: path }));
-    removed.undoSteps.push(() => changeFolder(folder, links));
-  } else if (top.published) {
-    /** @type {{ cid: string }[]} */
-    const versions = await (await request('DELETE', `/names/${top.id}`)).json();
-    for (const cid of new Set(versions.map(({ cid }) => cid))) removed.pins.push({ cid, name });
+  if (top.published || !isAtTop(first)) {
+    await ensureFolders(group);
+    removed.changes.push(await changeTree(group.flatMap(removalOf)));
   } else {
     for (const cid of pinnedCids(first)) {
       if (await unpin(first, cid)) removed.pins.push({ cid, name });
     }
   }
   removed.items.push(...group);
+}
+
+/**
+ * Returns the changes that remove a folder, or an entry that still has the content that was shown.
+ * @param {Item} item
+ * @returns {import('./folders.js').Change[]}
+ */
+function removalOf(item) {
+  const path = treePath(item);
+  const removal = { op: 'remove', path, recursive: true };
+  return isAtTop(item) ? [removal] : [{ op: 'require', path, cids: [item.cid] }, removal];
 }
 
 /**
@@ -147,16 +151,6 @@ async function unpin(item, cid) {
  */
 function isTakedown({ top }) {
   return !isGuest() && isOnlyOfGuests(top.pin);
-}
-
-/** @param {Removed} removed */
-async function undo({ pins, undoSteps }) {
-  try {
-    for (const step of undoSteps) await step();
-    if (await undoUnpins(pins)) note('Restored.');
-  } catch (error) {
-    note(errorText(error));
-  }
 }
 
 /**
@@ -185,13 +179,14 @@ async function effects(items, signal) {
   const sentences = [
     items.length > 1 && `${names.join(', ')}.`,
     nEarlier > 0 && `This includes ${counted(nEarlier, 'earlier version', 'earlier versions')}.`,
-    tops.some((top) => top.published) && 'All versions of the folder go, and its links end.',
     await sharedFilesWarning(spared, signal),
     !isGuest() && (await removalWarning(spared, true, signal)),
     !isGuest() && (await removalWarning(others, false, signal)),
-    tops.length
-      ? 'It goes to the trash, where it is kept while there is room.'
-      : 'It goes to the trash, where it stays as long as the folder keeps its history.',
+    cids.length > 0 && 'It goes to the trash, where it is kept while there is room.',
+    tops.some((top) => top.published) &&
+      'A folder stays in the trash for 30 days, with its history. Its links do not work meanwhile.',
+    tops.length < items.length &&
+      'It goes to the trash, where it stays as long as the folder keeps its history.',
   ];
   return sentences.filter(Boolean).join(' ');
 }

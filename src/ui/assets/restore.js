@@ -1,17 +1,20 @@
 // @ts-check
-// Restoring removed pins, and the report of the results. A restore continues while the user switches views.
+// Restoring from the trash, and the report of the results. A restore continues while the user switches views.
 
-import { lines, parse, request } from './api.js';
-import { counted, el, errorText, number, pinLink } from './dom.js';
+import { lines, parse, post, request } from './api.js';
+import { counted, el, errorText, named, note, number, pinLink } from './dom.js';
 import { lastLabel } from './file-info.js';
 import { announceChange } from './items.js';
+import { printable } from './paths.js';
 
 /** @typedef {import('./types.js').RestoredPin} RestoredPin */
 
-/** Maximum number of pins that each group of the report lists. All pins are counted. */
+/** The result for a pin, or for an item of the trash, which has no CID. @typedef {RestoredPin & { isElsewhere?: boolean }} Result */
+
+/** Maximum number of results that each group of the report lists. All are counted. */
 const MAX_LISTED = 100;
 
-/** The groups of the report. A pin can be in several. @type {{ title: string, text: string, has: (result: RestoredPin) => boolean }[]} */
+/** The groups of the report. A result can be in several. @type {{ title: string, text: string, has: (result: Result) => boolean }[]} */
 const GROUPS = [
   { title: 'Not restored', text: 'The peer could not restore these files.', has: ({ error }) => Boolean(error) },
   {
@@ -29,20 +32,25 @@ const GROUPS = [
     text: 'The expiry time of these files had passed, so they are restored without it.',
     has: ({ error, was_expired }) => !error && was_expired,
   },
+  {
+    title: 'Restored under another name',
+    text: 'The earlier name was taken, or its place has moved. They are now here:',
+    has: ({ error, isElsewhere }) => !error && Boolean(isElsewhere),
+  },
 ];
 
 const emptyReport = () => ({
   nRestored: 0,
   nPresent: 0,
   error: '',
-  groups: GROUPS.map((group) => ({ ...group, count: 0, listed: /** @type {RestoredPin[]} */ ([]) })),
+  groups: GROUPS.map((group) => ({ ...group, count: 0, listed: /** @type {Result[]} */ ([]) })),
 });
 
 /** The results of the latest restore, and of those that overlapped with it. @type {ReturnType<typeof emptyReport> | null} */
 let report = null;
 let nRunning = 0;
 
-/** Adds results to the report as they arrive. @param {AsyncIterable<RestoredPin>} results */
+/** Adds results to the report as they arrive. @param {AsyncIterable<Result>} results */
 async function record(results) {
   const own = report = nRunning && report ? report : emptyReport();
   nRunning += 1;
@@ -63,8 +71,21 @@ async function record(results) {
   announceChange();
 }
 
-/** @param {{ cid: string, name: string }[]} pins @returns {AsyncGenerator<RestoredPin, void, void>} */
-async function* restoreEach(pins) {
+/**
+ * @param {string[]} ids
+ * @param {string[]} paths
+ * @param {{ cid: string, name: string }[]} pins
+ * @returns {AsyncGenerator<Result, void, void>}
+ */
+async function* restoreEach(ids, paths, pins) {
+  /** @type {import('./types.js').RestoredItem[]} */
+  const items = ids.length ? await post('/trash/restore', ids) : [];
+  const earlier = new Set(paths.map(printable));
+  for (const { path, content = 'present', error } of items) {
+    const name = printable(path);
+    yield { pin: { cid: '', name }, content, error, was_expired: false, isElsewhere: !earlier.has(name) };
+  }
+
   for (const pin of pins) {
     try {
       yield parse(await (await request('POST', `/removed/${encodeURIComponent(pin.cid)}/restore?if-present=true`)).text());
@@ -74,9 +95,14 @@ async function* restoreEach(pins) {
   }
 }
 
-/** Returns whether all pins have come back as they were. Otherwise the report says what has not. @param {{ cid: string, name: string }[]} pins */
-export async function restorePins(pins) {
-  await record(restoreEach(pins));
+/**
+ * Returns whether everything has come back as it was. Otherwise the report says what has not.
+ * @param {string[]} ids Items of the trash.
+ * @param {string[]} paths The paths that they had.
+ * @param {{ cid: string, name: string }[]} pins Pins whose IDs are unknown, because an unpin returns none.
+ */
+export async function restore(ids, paths, pins) {
+  await record(restoreEach(ids, paths, pins));
   const isClean = !report?.error && !report?.groups.some(({ count }) => count);
   if (isClean && !nRunning) report = null;
   return isClean;
@@ -87,11 +113,10 @@ export function restoreSince(since) {
   return record(lines(`/removed/restore?since=${since}&if-present=true`, undefined, 'POST'));
 }
 
-/** Like `restorePins`, but opens the page of the report if there is one. @param {{ cid: string, name: string }[]} pins */
-export async function undoUnpins(pins) {
-  const isClean = await restorePins(pins);
-  if (!isClean) location.hash = '#/trash';
-  return isClean;
+/** Like `restore`, but confirms it, or else opens the page of the report. @param {Parameters<typeof restore>} removal */
+export async function undoRemoval(...removal) {
+  if (await restore(...removal)) note('Restored.');
+  else location.hash = '#/trash';
 }
 
 /** Renders the results of the latest restore. */
@@ -106,6 +131,6 @@ export function restoreReport() {
     groups.filter((group) => group.count).map(({ title, text, count, listed }) => el('section', {},
       el('h2', {}, `${title} (${number(count)})`), el('p', {}, text),
       el('ul', { class: 'plain' },
-        listed.map(({ pin, error }) => el('li', {}, pinLink(pin.cid, lastLabel(pin)), error && el('div', { class: 'reason' }, error))),
+        listed.map(({ pin, error }) => el('li', {}, pin.cid ? pinLink(pin.cid, lastLabel(pin)) : named(pin.name), error && el('div', { class: 'reason' }, error))),
         count > listed.length && el('li', { class: 'soft' }, `and ${number(count - listed.length)} more`)))));
 }

@@ -5,6 +5,7 @@ import { hasLinkAddress, hasScope, isLoopback } from './about.js';
 import { address, get, Refused, request } from './api.js';
 import { el, field, formDialog, showSecret, sure } from './dom.js';
 import { announceChange, contentPath, isAtTop } from './items.js';
+import { decodePath } from './paths.js';
 
 /** @typedef {import('./items.js').Item} Item */
 /** @typedef {import('./types.js').Token} Token */
@@ -26,6 +27,16 @@ const ONLY_HERE = `It works only on this machine. ${HOW_TO_OPEN}`;
 /** @param {Token} token */
 export function isActive({ revoked_at, expires_at, ended }) {
   return !revoked_at && !ended && !(expires_at && Date.parse(expires_at) < Date.now());
+}
+
+/**
+ * Returns whether a link starts at a folder, or at one of its versions.
+ * @param {Token} link
+ * @param {import('./types.js').PublishedName} published
+ */
+export function isLinkInto({ share = '' }, { name, versions }) {
+  const root = decodePath(share.split('/')[0] ?? '');
+  return root === name || versions.some(({ cid }) => cid === root);
 }
 
 /**

@@ -2,11 +2,11 @@
 // The Shared page: the links that work, and the sites that this peer serves.
 
 import { may, siteHosts } from './about.js';
-import { visibleText } from './api.js';
-import { action, decode, el, fill, named, poll, short, table, time } from './dom.js';
+import { action, el, fill, named, poll, short, table, time } from './dom.js';
 import { filesOf, labelOf } from './file-info.js';
-import { partiesOf } from './items.js';
-import { activeLinks, endLink } from './share.js';
+import { decodePath, encodeName, printable } from './paths.js';
+import { activeLinks, endLink, isLinkInto } from './share.js';
+import { publishedNames } from './sources.js';
 
 /** @typedef {{ link: import('./types.js').Token, name: string, place: string }} Row */
 
@@ -23,9 +23,10 @@ export function shared(view) {
     const links = await activeLinks(view.signal);
     const roots = links.map(({ share = '' }) => share.split('/')[0] ?? '');
     const pins = await filesOf(roots.filter(isCidOfLink), view.signal);
+    const folders = await publishedNames(view.signal);
 
     links.sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
-    const rows = links.map((link) => toRow(link, pins));
+    const rows = links.map((link) => toRow(link, pins, folders));
     list.draw(rows, 'Nothing is shared. To create a link, choose “Share” on a file or folder.');
   });
 }
@@ -41,15 +42,15 @@ function isCidOfLink(root) {
 /**
  * @param {import('./types.js').Token} link
  * @param {Map<string, import('./types.js').FilePin>} pins
+ * @param {import('./types.js').PublishedName[]} folders
  * @returns {Row}
  */
-function toRow(link, pins) {
+function toRow(link, pins, folders) {
   const [root = '', ...segments] = (link.share ?? '').split('/');
-  const pin = pins.get(root);
-  const version = pin && partiesOf(pin).find((party) => party.startsWith('name/'));
-  const top = version?.split('/')[1] || labelOf(pin) || (isCidOfLink(root) ? short(root) : root);
+  const folder = folders.find((published) => isLinkInto(link, published));
+  const top = folder?.name || labelOf(pins.get(root)) || (isCidOfLink(root) ? short(root) : root);
 
-  const names = [top, ...segments.map((segment) => visibleText(decode(segment)))];
+  const names = [top, ...segments.map(decodePath)].map(printable);
   return { link, name: names.at(-1) ?? '', place: names.slice(0, -1).join(' / ') };
 }
 
@@ -78,7 +79,7 @@ function sites() {
       {},
       el('a', { href, target: '_blank', rel: 'noopener noreferrer' }, host),
       ' shows ',
-      el('a', { href: `#/files/${name}?details` }, name),
+      el('a', { href: `#/files/${encodeName(name)}?details` }, name),
     ),
   );
   return items.length ? [el('h2', {}, 'Sites'), el('ul', { class: 'plain card' }, items)] : [];

@@ -19,6 +19,7 @@ import {
   ownersOf,
   pinItem,
 } from './items.js';
+import { decodePath, encodeName, inQuery } from './paths.js';
 
 /** @typedef {import('./items.js').Item} Item */
 /** @typedef {import('./types.js').Entry} Entry */
@@ -87,7 +88,7 @@ export class Listing {
 export async function publishedNames(signal) {
   if (isGuest()) return [];
   try {
-    return await get('/names', signal);
+    return await get('/names', signal, 'name');
   } catch (error) {
     const isUnsupported = error instanceof Refused && error.code < 500;
     if (isUnsupported) return [];
@@ -345,11 +346,12 @@ export async function findItem([id = '', ...segments], fallbackName, signal) {
  * @param {AbortSignal} signal
  */
 async function findTop(id, fallbackName, signal) {
-  const names = (await publishedNames(signal)).filter(({ name }) => name === id);
+  const wanted = decodePath(id).normalize();
+  const names = (await publishedNames(signal)).filter(({ name }) => name.normalize() === wanted);
   const [named] = await nameItems(names, signal);
   if (named) return named;
 
-  const [pin] = (await filesOf([id], signal)).values();
+  const [pin] = (await filesOf([inQuery(id)], signal)).values();
   if (!pin) return bareItem(id, fallbackName || short(id));
 
   const item = pinItem(pin);
@@ -370,7 +372,7 @@ export async function hasEntry(directory, name, signal) {
   }
 
   try {
-    await get(`/content/${contentPath(directory)}/${encodeURIComponent(name)}?format=stat`, signal);
+    await get(`/content/${contentPath(directory)}/${encodeName(name)}?format=stat`, signal);
     return true;
   } catch (error) {
     if (error instanceof Refused && error.code === 404) return false;

@@ -1,11 +1,11 @@
 // @ts-check
-// The Trash page: removed pins and folders, and the paths that were removed from folders.
+// The Trash page: removed files, directories, folders and pins.
 
 import { may, mayUnpin } from './about.js';
-import { collect, get, Refused, request, visibleText } from './api.js';
+import { collect, post } from './api.js';
 import {
   action,
-  decode,
+  counted,
   details,
   el,
   fill,
@@ -17,56 +17,48 @@ import {
   table,
   time,
 } from './dom.js';
-import { labelOf, rememberLabel } from './file-info.js';
-import { changeFolder } from './folders.js';
+import { rememberLabel } from './file-info.js';
+import { endedLinks } from './folders.js';
 import { icon } from './icons.js';
-import { fileChanges, isOurs, isSomebodysFile, ownersOf, partiesOf } from './items.js';
-import { emptyTrash } from './problems.js';
-import { restorePins, restoreReport, restoreSince } from './restore.js';
-import { publishedNames } from './sources.js';
+import { announceChange, fileChanges } from './items.js';
+import { printable } from './paths.js';
+import { restore, restoreReport, restoreSince } from './restore.js';
 import { size } from './values.js';
 
-/** @typedef {import('./types.js').RemovedPin} RemovedPin */
+/** @typedef {import('./types.js').TrashItem} TrashItem */
 
-/**
- * @typedef {object} Row
- * @property {string} key
- * @property {string} name
- * @property {string} place Where it was, or whose it was.
- * @property {string | null} kind
- * @property {number | null} size
- * @property {string} removedAt
- * @property {boolean} isGone Whether its content has left the disks.
- * @property {string[]} cids The removed pins. A folder has one for each version.
- * @property {{ folder: string, path: string, cid: string }} [entry] The path in a folder.
- */
-
-/** Maximum number of rows. The peer may remember far more. */
+/** Maximum number of rows. The trash may have far more items. */
 const MAX_ROWS = 300;
 
-/** Maximum number of removed pins that are read. Many of them are old versions of folders. */
-const MAX_PINS = 2000;
+/** Maximum number of things that one sentence names. */
+const MAX_NAMED = 5;
 
-/** The versions of a folder that have gone within this time were removed with it, in milliseconds. */
-const SAME_REMOVAL = 60000;
+/**
+ * The kind of icon for each kind of item. That of a pin is unknown.
+ * @type {Record<string, string>}
+ */
+const ICONS = { file: 'file', directory: 'directory', folder: 'directory' };
 
 const EXPLANATION =
-  'Removed files are kept while there is room. ' +
-  'Files from a folder stay as long as its history, which is 30 days by default.';
+  'Removed folders, and files from them, stay for 30 days. ' +
+  'Other files are kept while there is room.';
 
 /** @param {import('./types.js').View} view */
 export function trash(view) {
   const { root, signal } = view;
   const results = el('div', { class: 'results', role: 'status' });
   const status = el('p', { class: 'status', role: 'status' });
-  const gone = el('div');
   const heads = ['Name', 'Size', 'Removed', ...(mayUnpin() ? ['Actions'] : [])];
-  /** @param {Row} row */
-  const keyOf = (row) => row.key;
-  const list = table('Trash', heads, keyOf, (row) => cells(row, renew.now).slice(0, heads.length));
+  /** @param {TrashItem} row */
+  const keyOf = (row) => row.id;
+  const list = table('Trash', heads, keyOf, (row) => cells(row).slice(0, heads.length));
   list.node.classList.add('compact');
 
-  const empty = may('admin') && action('Empty trash', () => renew.now(), emptyTrash, 'danger');
+  /** @type {TrashItem[]} */
+  let shown = [];
+  let isCut = false;
+  const emptyShown = () => emptyTrash(shown, isCut);
+  const empty = may('admin') && action('Empty trash', null, emptyShown, 'danger');
   const undo = may('write') && [restoreButton('hour', '1h'), restoreButton('day', '24h')];
   fill(
     root,
@@ -75,15 +67,17 @@ export function trash(view) {
     results,
     list.node,
     status,
-    gone,
     undo && details('Restore many at once', el('p', { class: 'actions' }, undo)),
   );
 
   const read = async () => {
-    const { rows, isCut } = await readRows(signal);
-    const present = rows.filter((row) => !row.isGone);
-    list.draw(present, 'The trash is empty.');
-    fill(gone, goneList(rows.filter((row) => row.isGone)));
+    /** @type {TrashItem[]} */
+    const items = await collect('/trash', signal, MAX_ROWS + 1);
+    shown = items.slice(0, MAX_ROWS);
+    isCut = items.length > MAX_ROWS;
+
+    for (const { kind, cid, path } of shown) if (kind === 'pin') rememberLabel({ cid, name: path });
+    list.draw(shown, 'The trash is empty.');
     fill(status, isCut && `Only the ${number(MAX_ROWS)} most recent removals are shown.`);
   };
   const renew = poll(view, 30000, read, /^(pinned|unpinned|missed|started)$/);
@@ -97,145 +91,87 @@ export function trash(view) {
   drawResults();
 }
 
-/** @param {AbortSignal} signal */
-async function readRows(signal) {
-  const names = await publishedNames(signal);
-  /** @type {RemovedPin[]} */
-  const pins = await collect('/removed?files=true&content=true', signal, MAX_PINS);
+/**
+ * Returns the name of an item, and those of the directories that it was in.
+ * @param {TrashItem} item
+ */
+function namesOf({ kind, path, cid }) {
+  if (kind === 'pin') return { name: path.trim() ? path : short(cid), parents: [] };
 
-  const rows = [...pins.filter(({ pin }) => isSomebodysFile(pin)).map(pinRow)];
-  rows.push(...folderRows(pins, names));
-  for (const { name, latest } of names) {
-    if (latest) rows.push(...(await entryRows(name, signal)));
-  }
-
-  rows.sort((a, b) => Date.parse(b.removedAt) - Date.parse(a.removedAt));
-  const isCut = rows.length > MAX_ROWS || pins.length === MAX_PINS;
-  return { rows: rows.slice(0, MAX_ROWS), isCut };
+  const names = printable(path).split('/');
+  return { name: names.at(-1) ?? '', parents: names.slice(0, -1) };
 }
 
-/**
- * @param {RemovedPin} removed
- * @returns {Row}
- */
-function pinRow({ pin, file, removed_at, content }) {
-  const name = labelOf({ name: pin.name, file });
-  rememberLabel({ cid: pin.cid, name });
-  return {
-    key: pin.cid,
-    name: name.trim() ? name : short(pin.cid),
-    place: isOurs(pin) ? '' : `from ${ownersOf(pin).join(', ')}`,
-    kind: file?.kind ?? null,
-    size: file?.size ?? null,
-    removedAt: removed_at,
-    isGone: content === 'missing',
-    cids: [pin.cid],
+/** @param {TrashItem} item */
+function cells(item) {
+  const { name, parents } = namesOf(item);
+  const restoreIt = async () => {
+    if (await restore([item.id], [item.path], [])) return `Restored “${name}”.`;
   };
-}
+  const deleteIt = async () => {
+    const text = 'It cannot be restored afterwards, and its versions and links go with it.';
+    if (await sure(`Delete “${name}”?`, text, 'Delete')) return deleteForGood([item]);
+  };
 
-/**
- * Returns one row for each removed folder. The old versions of an existing folder get none.
- * @param {RemovedPin[]} pins The most recent removal first.
- * @param {import('./types.js').PublishedName[]} names
- */
-function folderRows(pins, names) {
-  /** @type {Map<string, Row>} */
-  const rows = new Map();
-  for (const removed of pins) {
-    const versions = partiesOf(removed.pin).filter((party) => party.startsWith('name/'));
-    for (const name of new Set(versions.map((party) => party.split('/')[1] ?? ''))) {
-      if (names.some((published) => published.name === name)) continue;
-
-      const first = { ...pinRow(removed), key: name, name, place: '', size: null, cids: [] };
-      /** @type {Row} */
-      const row = rows.get(name) ?? first;
-      const isWithFolder =
-        Date.parse(row.removedAt) - Date.parse(removed.removed_at) < SAME_REMOVAL;
-      if (isWithFolder) row.cids.push(removed.pin.cid);
-      rows.set(name, row);
-    }
+  const buttons = [action('Restore', null, restoreIt)];
+  if (may(parents.length ? 'write' : 'admin')) {
+    buttons.push(action('Delete', null, deleteIt, 'danger'));
   }
-  return [...rows.values()];
-}
+  for (const button of buttons) button.ariaLabel = `${button.textContent} ${name}`;
 
-/**
- * @param {string} folder
- * @param {AbortSignal} signal
- * @returns {Promise<Row[]>}
- */
-async function entryRows(folder, signal) {
-  /** @type {import('./types.js').RemovedPath[]} */
-  const found = await get(`/names/${folder}/removed`, signal).catch((error) => {
-    const isRemovedMeanwhile = error instanceof Refused && error.code === 404;
-    if (isRemovedMeanwhile) return [];
-    throw error;
-  });
-
-  return found.map(({ path, cid, kind, size, removed_at }) => {
-    const names = [folder, ...path.split('/').map((segment) => visibleText(decode(segment)))];
-    return {
-      key: `${folder}/${path} ${cid}`,
-      name: names.at(-1) ?? '',
-      place: `in ${names.slice(0, -1).join(' / ')}`,
-      kind,
-      size,
-      removedAt: removed_at,
-      isGone: false,
-      cids: [],
-      entry: { folder, path: decode(path), cid },
-    };
-  });
-}
-
-/**
- * @param {Row} row
- * @param {() => void} renew
- */
-function cells(row, renew) {
-  const mayDelete = may(row.entry ? 'write' : 'admin');
-  const buttons = [action('Restore', null, () => restore(row))];
-  if (mayDelete) buttons.push(action('Delete', renew, () => deleteForGood(row), 'danger'));
-  for (const button of buttons) button.ariaLabel = `${button.textContent} ${row.name}`;
-
-  const place = row.place && el('div', { class: 'soft' }, el('bdi', {}, row.place));
+  const place = el('div', { class: 'soft' }, el('bdi', {}, `in ${parents.join(' / ')}`));
+  const label = el('div', {}, named(name), parents.length > 0 && place);
   return [
-    el('div', { class: 'entry' }, icon(row.kind, row.name), el('div', {}, named(row.name), place)),
-    row.size === null ? '–' : size(row.size),
-    time(row.removedAt),
+    el('div', { class: 'entry' }, icon(ICONS[item.kind] ?? null, name), label),
+    item.size === undefined ? '–' : size(item.size),
+    time(item.removed_at),
     el('div', { class: 'actions' }, buttons),
   ];
 }
 
-/** @param {Row[]} rows */
-function goneList(rows) {
-  const items = rows.map((row) => el('li', {}, named(row.name), ', removed ', time(row.removedAt)));
-  const summary = `No longer on the disks (${number(rows.length)})`;
-  return rows.length > 0 && details(summary, el('ul', { class: 'plain card' }, items));
+/**
+ * Deletes the items that were shown, and none that arrives while the dialog is open.
+ * @param {TrashItem[]} items
+ * @param {boolean} isCut
+ */
+async function emptyTrash(items, isCut) {
+  if (!items.length) return 'Nothing is listed, so nothing was deleted.';
+
+  const text = `This deletes ${counted(items.length, 'item', 'items')} for good.`;
+  const rest = isCut ? ' Older removals are not shown, and stay in the trash.' : '';
+  if (await sure('Empty the trash?', text + rest, 'Empty trash')) return deleteForGood(items);
 }
 
-/** @param {Row} row */
-async function restore({ entry, cids, name }) {
-  if (entry) {
-    await changeFolder(entry.folder, [{ op: 'link', cid: entry.cid, to: entry.path }]);
-    return `Restored “${name}”.`;
-  }
+/**
+ * Deletes items of the trash, and returns what has gone and what has not.
+ * @param {TrashItem[]} items
+ */
+export async function deleteForGood(items) {
+  const ids = items.map(({ id }) => id);
+  /** @type {import('./types.js').Deletion} */
+  const deletion = await post('/trash/delete', ids).finally(announceChange);
+  const { n_deleted, errors, still_needed_by, unreached } = deletion;
 
-  const isClean = await restorePins(cids.map((cid) => ({ cid, name })));
-  return isClean ? `Restored “${name}”.` : undefined;
+  const [first] = items;
+  const isOne = first && items.length === 1 && n_deleted > 0 && !errors.length;
+  const sentences = [
+    `Deleted ${isOne ? `“${namesOf(first).name}”` : counted(n_deleted, 'item', 'items')}.`,
+    listed('Not deleted', errors),
+    endedLinks([deletion]),
+    listed('Some of the content stays, because it is still needed by', still_needed_by),
+    listed('These peers may still have the content', unreached),
+  ];
+  return sentences.filter(Boolean).join(' ');
 }
 
-/** @param {Row} row */
-async function deleteForGood({ entry, cids, name }) {
-  const effect = entry ? 'It leaves all versions of its folder.' : 'All peers forget it.';
-  const text = `${effect} It cannot be restored afterwards. “Empty trash” frees its space.`;
-  if (!(await sure(`Delete “${name}”?`, text, 'Delete'))) return;
-
-  if (entry) {
-    const query = new URLSearchParams({ path: entry.path, recursive: 'true' });
-    await request('DELETE', `/names/${entry.folder}/history?${query}`);
-  }
-  for (const cid of cids) await request('DELETE', `/removed/${encodeURIComponent(cid)}`);
-  return `Deleted “${name}”.`;
+/**
+ * Returns a sentence that names the first texts, or an empty string if there are none.
+ * @param {string} start
+ * @param {string[]} texts
+ */
+export function listed(start, texts) {
+  const more = texts.length > MAX_NAMED ? `; and ${number(texts.length - MAX_NAMED)} more` : '';
+  return texts.length ? `${start}: ${texts.slice(0, MAX_NAMED).join('; ')}${more}.` : '';
 }
 
 /**

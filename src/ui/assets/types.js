@@ -69,13 +69,19 @@
 
 /** What a path in a folder has had at one time. @typedef {{ time: string, state: string, cid: string, kind: string, size: number, source: string }} PathVersion */
 
-/** @typedef {PathVersion & { path: string, removed_at: string }} RemovedPath */
+/** @typedef {{ folders: { cid: string, ended_links?: string[] }[], removed: string[], ended_links: string[] }} ChangedTree */
+
+/** @typedef {{ id: string, kind: string, path: string, cid: string, size?: number, removed_at: string }} TrashItem */
+
+/** @typedef {{ id: string, path: string, content?: string, error?: string }} RestoredItem */
+
+/** @typedef {{ n_deleted: number, ended_links: string[], still_needed_by: string[], unreached: string[], errors: string[] }} Deletion */
 
 /** @typedef {{ name: string, used_bytes: number, quota_bytes: number | null }} GuestUsage */
 
 /** @typedef {{ source: string, checked_at: string | null, state: string, detail: string }} FollowStatus */
 
-/** Only a folder has `latest`. @typedef {{ name: string, keep: number, current: NameVersion | null, latest?: NameVersion, versions: NameVersion[], follows?: FollowStatus }} PublishedName */
+/** Only a folder has `latest`. The name is exact, so it is shown through `printable`. @typedef {{ name: string, keep: number, current: NameVersion | null, latest?: NameVersion, versions: NameVersion[], follows?: FollowStatus }} PublishedName */
 
 /** @typedef {{ peers: number, replicas: number, usable_total_bytes: number, usable_free_bytes: number }} Capacity */
 
@@ -91,8 +97,6 @@
  * @property {string} expire_at
  * @property {Record<string, string> | null} metadata
  */
-
-/** @typedef {{ pin: Pin, removed_at: string, content?: string, file?: FileInfo }} RemovedPin */
 
 /** @typedef {{ pin: { cid: string, name: string }, content: string, was_expired: boolean, error?: string }} RestoredPin */
 

@@ -6,6 +6,7 @@ import { ONE_MACHINE, Unreachable, address, authorization, isAbort, parse, reque
 import { errorText, note, number } from './dom.js';
 import { addSkipped, emptiedDirectories, hiddenEntry } from './hidden.js';
 import { announceChange } from './items.js';
+import { inQuery } from './paths.js';
 import { topItemsNamed } from './sources.js';
 import { size } from './values.js';
 
@@ -139,13 +140,12 @@ export function upload(selection, name, isWrapped) {
 /**
  * Queues files as one new version of a folder.
  * @param {Selection} selection
- * @param {string} folder
- * @param {string} directory The path in the folder, with a final slash.
+ * @param {string} directory The percent-encoded path of the folder, or of a directory in it.
  */
-export function uploadToFolder(selection, folder, directory) {
+export function uploadToFolder(selection, directory) {
   const tops = new Set(selection.items.map(({ path }) => path.split('/')[0] ?? ''));
   const title = tops.size === 1 ? [...tops].join() : `${number(tops.size)} items`;
-  enqueue(selection, [{ title, route: `/names/${folder}/changes?${importQuery({ to: directory })}`, ...selection }]);
+  enqueue(selection, [{ title, route: `/tree/changes?to=${inQuery(directory)}/&${importQuery({})}`, ...selection }]);
 }
 
 /** @param {Record<string, string>} others */
@@ -213,7 +213,9 @@ async function work() {
 /** Uploads a job, so that it is the newest version of its name. @param {Job} job @param {(bytes: number) => void} onProgress */
 async function store(job, onProgress) {
   const { added, isOnOneMachine } = await send(job, onProgress);
-  // The root is the last entry of the response. A folder responds with its new version.
+  if ('folders' in added) return { cid: added.folders[0]?.cid ?? null, isOnOneMachine };
+
+  // The root is the last entry of the response.
   const cid = [added].flat().at(-1)?.cid;
   if (!cid) throw new Error('The response has no CID, so it may not be stored.');
   if (!isGuest()) return { cid, isOnOneMachine };
@@ -251,7 +253,7 @@ function partsOf(items, hidden) {
  * Sends one upload. It uses XMLHttpRequest, because fetch does not report upload progress.
  * @param {Job} job
  * @param {(bytes: number) => void} onProgress
- * @returns {Promise<{ added: Added | Added[], isOnOneMachine: boolean }>}
+ * @returns {Promise<{ added: Added | Added[] | import('./types.js').ChangedTree, isOnOneMachine: boolean }>}
  */
 async function send({ route, items, hidden }, onProgress) {
   const form = new FormData();

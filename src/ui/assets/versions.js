@@ -6,16 +6,18 @@ import { get, request } from './api.js';
 import { claimsOf, visibleMetadata } from './claims.js';
 import { action, el, label, number, sure, time } from './dom.js';
 import { downloadPath, savedName } from './download.js';
-import { changeFolder, followMove, replicationOf } from './folders.js';
+import { changeTree, followMove, replicationOf } from './folders.js';
 import {
   announceChange,
-  folderPath,
   hrefOf,
   isAtTop,
   isDirectory,
+  keyOf,
   latestVersion,
   mayChange,
+  treePath,
 } from './items.js';
+import { encodeName, inQuery, printable } from './paths.js';
 import { size } from './values.js';
 
 /** @typedef {import('./items.js').Item} Item */
@@ -156,10 +158,10 @@ function stateBadge(state) {
  * @param {import('./types.js').NameVersion} version
  */
 async function rollBack(name, { id, version }) {
-  const text = `Everyone who opens “${name}” gets version ${version}, without the later changes.`;
+  const text = `Everyone who opens “${printable(name)}” gets version ${version}, without the later changes.`;
   if (!(await sure(`Restore version ${version}?`, text, 'Restore'))) return;
 
-  await request('POST', `/names/${name}/rollback?version=${encodeURIComponent(id)}`);
+  await request('POST', `/names/${encodeName(name)}/rollback?version=${encodeURIComponent(id)}`);
   announceChange();
   return `Restored version ${version}.`;
 }
@@ -171,7 +173,7 @@ async function rollBack(name, { id, version }) {
  */
 async function pathVersions(item, signal) {
   /** @type {import('./types.js').PathVersion[]} */
-  const found = await get(`/names/${item.top.id}/history?path=${queryPath(item)}`, signal);
+  const found = await get(`/tree/versions?path=${inQuery(keyOf(item))}`, signal);
   return found.map((version, n) => {
     const isCurrent = version.state === 'current';
     return {
@@ -180,31 +182,23 @@ async function pathVersions(item, signal) {
       size: version.size,
       source: version.source,
       badge: isCurrent ? label('good', 'current') : null,
-      restore: !isCurrent && mayChange(item) ? () => restorePath(item, version.cid) : null,
+      restore: !isCurrent && mayChange(item) ? () => restorePath(item, version) : null,
     };
   });
 }
 
 /**
- * A plus sign stands for itself in a path, but for a space in a query.
  * @param {Item} item
+ * @param {import('./types.js').PathVersion} version
  */
-function queryPath({ segments }) {
-  return segments.join('/').replace(/[+&=;]/g, encodeURIComponent);
-}
-
-/**
- * @param {Item} item
- * @param {string} cid
- */
-async function restorePath(item, cid) {
+async function restorePath(item, { cid, kind }) {
   const text = `“${item.name}” gets its earlier content. The present one stays among the versions.`;
   if (isDirectory(item) && !(await sure('Restore this version?', text, 'Restore'))) return;
 
-  const path = folderPath(item);
-  await changeFolder(item.top.id, [
-    { op: 'remove', path, recursive: true },
-    { op: 'link', cid, to: path },
-  ]);
+  // A file is replaced in place, and so keeps its links. A directory would be combined.
+  const path = treePath(item);
+  const isInPlace = item.kind === 'file' && kind === 'file';
+  const removals = isInPlace ? [] : [{ op: 'remove', path, recursive: true }];
+  await changeTree([...removals, { op: 'link', cid, to: path }]);
   return 'Restored.';
 }

@@ -295,23 +295,35 @@ async fn claims_are_listed_and_their_metadata_is_hidden() {
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 
-/// Middleware that reports 1,000 removed pins, and every kind of result of a restore.
+/// Middleware that reports 1,000 removed pins, every kind of result of a restore, and a deletion
+/// that is incomplete.
 fn with_removed_pins(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let pin = |name: &str| json!({ "cid": name, "name": name });
+        let item = |n: u32| {
+            json!({
+                "id": format!("id{n}"), "kind": "pin", "path": format!("old{n}"), "cid": "old",
+                "removed_at": "2026-01-01T00:00:00Z",
+            })
+        };
         let lines = match request.uri().path() {
-            "/removed" => (0..1000)
-                .map(|n| json!({ "pin": pin(&format!("old{n}")), "removed_at": "2026-01-01T00:00:00Z" }))
-                .collect(),
+            "/trash" => (0..1000).map(item).collect(),
             "/removed/restore" => vec![
                 json!({ "pin": pin("intact"), "content": "present", "was_expired": true }),
                 json!({ "pin": pin("collected"), "content": "missing" }),
                 json!({ "pin": pin("unchecked"), "content": "unknown" }),
                 json!({ "pin": pin("refused"), "content": "unknown", "error": "not enough peers" }),
             ],
-            "/removed/old0/restore" => vec![json!({ "pin": pin("old0"), "content": "missing" })],
-            "/removed/old0" => return Box::pin(async { respond::empty(StatusCode::NO_CONTENT) }),
-            path if path.starts_with("/removed/") => vec![json!({ "pin": pin("new"), "content": "present" })],
+            "/trash/restore" => {
+                vec![json!([{ "id": "id0", "path": "old0", "content": "missing" }])]
+            }
+            "/trash/delete" => vec![json!({
+                "n_deleted": 1, "ended_links": [], "errors": [],
+                "still_needed_by": ["the folder papers"], "unreached": ["attic: offline"],
+            })],
+            path if path.starts_with("/removed/") => {
+                vec![json!({ "pin": pin("new"), "content": "present" })]
+            }
             _ => return handler(request, peer),
         };
         let text = lines
@@ -324,7 +336,7 @@ fn with_removed_pins(handler: Handler) -> Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_pins_are_restored_and_forgotten() {
+async fn trash_reports_what_a_restore_and_a_deletion_have_done() {
     let Some(mut browser) = Browser::start() else {
         return;
     };
@@ -373,12 +385,8 @@ async fn removed_pins_are_restored_and_forgotten() {
 
     submit(&mut browser, "Delete", &[]);
     browser.wait_for("Deleted “old0”.");
-    assert!(
-        browser
-            .requests
-            .iter()
-            .any(|url| url.ends_with("/removed/old0"))
-    );
+    browser.wait_for("still needed by: the folder papers.");
+    browser.wait_for("may still have the content: attic: offline.");
     assert_eq!(browser.errors, Vec::<String>::new());
 }
 

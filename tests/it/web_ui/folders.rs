@@ -29,8 +29,8 @@ async fn folders_are_filled_rearranged_and_restored() {
 
 fn create_folders(session: &mut Session) {
     session.browser.press("New folder");
-    confirm(&mut session.browser, &[("name", "Tax Papers")]);
-    session.browser.press("tax-papers");
+    confirm(&mut session.browser, &[("name", "Tax Papers ü")]);
+    session.browser.press("Tax Papers ü");
     session.browser.wait_for("This folder is empty.");
 
     session.browser.press("New folder");
@@ -44,7 +44,7 @@ fn drop_where_it_lands(session: &mut Session) {
     let receipt = session.write("領収書 #1.txt", "paid");
     session.drop_file("tr[data-key]", &receipt);
     assert_eq!(
-        session.ctl(&["cat", "tax-papers/Büro/領収書 #1.txt"]),
+        session.ctl(&["cat", "Tax Papers ü/Büro/領収書 #1.txt"]),
         "paid"
     );
 
@@ -63,7 +63,7 @@ fn replace_and_restore_a_version(session: &mut Session) {
     check_view(&mut session.browser, "panel");
     session.browser.press_labelled("Restore Version 1");
     session.browser.wait_for("Restored.");
-    assert_eq!(session.ctl(&["cat", "tax-papers/letter.txt"]), "first");
+    assert_eq!(session.ctl(&["cat", "Tax Papers ü/letter.txt"]), "first");
     session.browser.press_labelled("Close details");
 }
 
@@ -83,17 +83,17 @@ fn move_by_dragging(session: &mut Session) {
     session.drag("tbody tr:last-child", "tbody tr:first-child");
     session.wait_for_rows(&["Büro"]);
     assert_eq!(
-        session.ctl(&["cat", "tax-papers/Büro/a+b & c.txt"]),
+        session.ctl(&["cat", "Tax Papers ü/Büro/a+b & c.txt"]),
         "first"
     );
 }
 
 fn search_inside(session: &mut Session) {
     session.browser.go("#/files");
-    session.wait_for_rows(&["tax-papers"]);
+    session.wait_for_rows(&["Tax Papers ü"]);
     session.browser.fill("input[type=search]", "領収");
     session.wait_for_rows(&["領収書 #1.txt"]);
-    session.browser.wait_for("in tax-papers / Büro");
+    session.browser.wait_for("in Tax Papers ü / Büro");
 
     // A Mac writes the umlaut as two characters.
     session.browser.go("#/files?text=BU%CC%88RO");
@@ -127,12 +127,19 @@ fn move_with_the_keyboard(session: &mut Session) {
 
     browser.tab_to("Files");
     browser.key("Enter");
-    browser.wait("document.querySelector('.chooser').innerText.includes('tax-papers')");
+    browser.wait("document.querySelector('.chooser').innerText.includes('Tax Papers ü')");
     browser.tab_to("Move here");
     browser.key("Enter");
-    browser.wait_for("Moved “a+b & c.txt” to “Files”.");
+    browser.wait_for("A file needs a folder.");
+
+    browser.tab_to("Tax Papers ü");
+    browser.key("Enter");
+    browser.wait("document.querySelector('.chooser').innerText.includes('Büro')");
+    browser.tab_to("Move here");
+    browser.key("Enter");
+    browser.wait_for("Moved “a+b & c.txt” to “Tax Papers ü”.");
     session.wait_for_rows(&["領収書 #1.txt"]);
-    assert_eq!(session.ctl(&["cat", "a+b & c.txt"]), "first");
+    assert_eq!(session.ctl(&["cat", "Tax Papers ü/a+b & c.txt"]), "first");
 }
 
 fn remove_and_restore_an_entry(session: &mut Session) {
@@ -145,27 +152,27 @@ fn remove_and_restore_an_entry(session: &mut Session) {
     }
 
     session.wait_for_rows(&["領収書 #1.txt"]);
-    session.ctl(&["rm", "tax-papers/Büro/領収書 #1.txt"]);
+    session.ctl(&["rm", "Tax Papers ü/Büro/領収書 #1.txt"]);
     session.browser.press("Trash");
-    session.browser.wait_for("in tax-papers / Büro");
+    session.browser.wait_for("in Tax Papers ü / Büro");
     check_view(&mut session.browser, "trash");
     session.browser.press_labelled("Restore 領収書 #1.txt");
     session.browser.wait_for("Restored “領収書 #1.txt”.");
     assert_eq!(
-        session.ctl(&["cat", "tax-papers/Büro/領収書 #1.txt"]),
+        session.ctl(&["cat", "Tax Papers ü/Büro/領収書 #1.txt"]),
         "paid"
     );
 }
 
 fn rename_remove_and_restore_the_folder(session: &mut Session) {
     session.browser.press("Files");
-    session.browser.press_labelled("Rename tax-papers");
+    session.browser.press_labelled("Rename Tax Papers ü");
     confirm(&mut session.browser, &[("name", "taxes")]);
-    session.wait_for_rows(&["taxes", "a+b & c.txt"]);
+    session.wait_for_rows(&["taxes"]);
 
     session.browser.press_labelled("Remove taxes");
     confirm(&mut session.browser, &[]);
-    session.wait_for_rows(&["a+b & c.txt"]);
+    session.browser.wait_for("Nothing is stored yet.");
 
     session.browser.press("Trash");
     session.browser.press_labelled("Restore taxes");
@@ -208,24 +215,22 @@ async fn pins_at_the_top_have_versions_and_become_folders() {
     session.browser.press("My Letters");
     session.wait_for_rows(&["first.txt"]);
     session.upload("second.txt", "Dear Eva");
-    session.browser.wait_for("It will be called “my-letters”.");
-    confirm(&mut session.browser, &[]);
     session.wait_for_rows(&["first.txt", "second.txt"]);
-    assert_eq!(session.ctl(&["cat", "my-letters/second.txt"]), "Dear Eva");
+    assert_eq!(session.ctl(&["cat", "My Letters/second.txt"]), "Dear Eva");
     assert_eq!(
         session.ctl(&["cat", &format!("{directory}/first.txt")]),
         "Dear all"
     );
 
     session.browser.go("#/files");
-    session.wait_for_rows(&["my-letters", "report.txt"]);
+    session.wait_for_rows(&["My Letters", "report.txt"]);
     session.drag("tbody tr:last-child", "tbody tr:first-child");
     session
         .browser
         .wait_for("Earlier versions go to the trash.");
     confirm(&mut session.browser, &[]);
-    session.wait_for_rows(&["my-letters"]);
-    assert_eq!(session.ctl(&["cat", "my-letters/report.txt"]), "one");
+    session.wait_for_rows(&["My Letters"]);
+    assert_eq!(session.ctl(&["cat", "My Letters/report.txt"]), "one");
     session.stop().await;
 }
 

@@ -10,4 +10,5 @@ pub(crate) mod peers;
 mod people;
 mod privacy;
 mod session;
+mod trash;
 mod viewer;
