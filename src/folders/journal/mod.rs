@@ -14,6 +14,8 @@ use cluster_types::go::time::Time;
 pub(crate) use self::cache::Cache;
 pub use self::entry::{Content, Event, EventKind};
 pub(crate) use self::entry::{Entry, FileAt, Key, Kind, Line, Stop};
+#[cfg(test)]
+pub(crate) use self::segment::decode;
 pub(crate) use self::segment::{Journal, Segment};
 use crate::folder::time_of;
 

@@ -123,7 +123,7 @@ impl Job<'_> {
         }
 
         let new = entries.into_values().map(Arc::new).collect();
-        let progress = self.extend_journal(&Journal::default(), new, &latest.placement);
-        progress.await
+        self.extend_journal(&Journal::default(), new, &latest.placement)
+            .await
     }
 }

@@ -196,8 +196,9 @@ impl Job<'_> {
         for end in ends {
             match end {
                 End::Path(stamp, path) if timeline.exact_until(*stamp) != Some(*stamp) => {
-                    let earlier = self.mark_parts(timeline, *stamp, path, &mut plan).await?;
-                    earlier.into_iter().for_each(|end| trace.add(end));
+                    if let Some(end) = self.mark_parts(timeline, *stamp, path, &mut plan).await? {
+                        trace.add(end);
+                    }
                 }
                 end => trace.add(end.clone()),
             }

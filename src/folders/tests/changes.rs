@@ -2,7 +2,7 @@
 
 use super::world::Side;
 use super::*;
-use crate::check_changes;
+use crate::{Step, check_steps};
 
 async fn with_files() -> Side {
     let side = Side::new();
@@ -84,18 +84,19 @@ async fn refused_request_changes_nothing() {
         ),
         (vec![put(9, "deep/x"), rename("deep", "old")], "not empty"),
         (vec![plain_removal], "rm -r"),
-        (vec![remove("")], "names rm"),
+        (vec![remove("")], "rm -r"),
         (vec![remove("absent")], "does not exist"),
         (vec![mkdir("old")], "exists already"),
         (vec![mkdir("old/../x")], "\"..\""),
         (vec![mkdir("old//x")], "empty name"),
         (vec![mkdir(&long)], "the limit is 255"),
-        (vec![mkdir("x"); 1000], "1 to 1000 changes"),
+        (vec![mkdir("x"); 100_000], "1 to 100000 changes"),
     ] {
         let side = with_files().await;
         let changes = [vec![put(8, "first.txt")], changes].concat();
 
-        let refusal = match check_changes(&changes, false) {
+        let steps: Vec<Step> = changes.iter().cloned().map(Step::Change).collect();
+        let refusal = match check_steps(&steps, false) {
             Ok(()) => side.change(changes).await.unwrap_err(),
             Err(refusal) => refusal,
         };
@@ -135,4 +136,44 @@ async fn version_that_is_out_of_reach_blocks_nothing_and_is_merged_when_it_retur
 
     let paths: Vec<String> = side.files().await.into_keys().collect();
     assert_eq!(paths, ["a.txt", "away.txt"]);
+}
+
+#[tokio::test]
+async fn two_sources_with_one_target_change_nothing() {
+    let side = Side::new();
+    side.change(vec![put(1, "jan/r"), put(2, "feb/r")])
+        .await
+        .unwrap();
+
+    for both in [rename, copy] {
+        let refused = side
+            .change(vec![both("jan/r", "all/"), both("feb/r", "all/")])
+            .await;
+        assert!(refused.unwrap_err().to_string().contains("two sources"));
+    }
+    let careful = Step::Move {
+        from: "jan/r".to_owned(),
+        to: "feb".to_owned(),
+    };
+    assert!(side.step(careful).await.is_err());
+    assert_eq!(side.folder().versions.len(), 1);
+}
+
+#[tokio::test]
+async fn name_in_another_unicode_form_is_the_same_name() {
+    let side = Side::new();
+    let mixed = "e\u{301}t\u{e9}/re\u{301}sume\u{301}";
+    side.change(vec![put(1, mixed)]).await.unwrap();
+
+    side.change(vec![put(2, "\u{e9}t\u{e9}/r\u{e9}sum\u{e9}")])
+        .await
+        .unwrap();
+
+    assert_eq!(side.files().await, [(mixed.to_owned(), file(2).cid)].into());
+}
+
+#[test]
+fn change_from_the_last_release_is_a_step() {
+    let step: Step = serde_json::from_str(r#"{"op":"move","from":"a","to":"b"}"#).unwrap();
+    assert_eq!(step, Step::Change(rename("a", "b")));
 }

@@ -2,9 +2,10 @@
 
 mod changes;
 mod history;
+mod identity;
 mod merges;
-mod removals;
 mod seeds;
+mod trash;
 mod world;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,10 @@ use ipld::edit::{Editor, Entries, Item};
 
 /// The files of a tree, by their paths.
 type Files = BTreeMap<String, Cid>;
+
+fn path(text: &str) -> crate::FolderPath {
+    crate::FolderPath::parse(text).unwrap()
+}
 
 /// Returns a file whose CID contains it.
 fn file(n: usize) -> Item {

@@ -8,16 +8,18 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_types::api::{Error, Result};
 use cluster_types::{
-    Block, Claim, FolderHold, LINEAGE_KEY, MAX_KEEP, Party, PeerId, Pin, PinOptions, PublishedName,
-    VersionClaim, VersionState,
+    Block, Claim, FolderHold, LINEAGE_KEY, Lineage, MAX_KEEP, Party, PeerId, Pin, PinOptions,
+    PublishedName, VersionClaim, VersionState,
 };
-use ipld::edit::SizeCache;
 use ipld::read::{self, BlockSource};
 use parking_lot::Mutex;
 
 use super::*;
-use crate::folder::time_of;
-use crate::{Applied, Contact, Folder, Host, Job, Need, Placement, Progress, Request};
+use crate::folder::{options_of, time_of};
+use crate::journal::DAY;
+use crate::{
+    Applied, Cache, Contact, Folder, Host, Job, Need, Placement, Progress, Request, Step, Target,
+};
 
 const PEERS: [&str; 4] = ["a", "b", "c", "d"];
 pub(super) const NAME: &str = "papers";
@@ -46,6 +48,7 @@ pub(super) struct Side {
     pub(super) peers: Mutex<Vec<&'static str>>,
     claims: Mutex<Claims>,
     disk: Arc<Disk>,
+    cache: Cache,
     time: Arc<AtomicU64>,
     pub(super) has_majority: AtomicBool,
     /// When some peers were last cut off from this side.
@@ -60,6 +63,7 @@ impl Side {
             peers: Mutex::new(PEERS.to_vec()),
             claims: Mutex::default(),
             disk: Arc::default(),
+            cache: Cache::default(),
             time: Arc::new(AtomicU64::new(1_800_000_000_000_000)),
             has_majority: AtomicBool::new(true),
             parted_at: AtomicU64::new(0),
@@ -101,7 +105,7 @@ impl Side {
     }
 
     pub(super) fn job(&self) -> Job<'_> {
-        Job::new(self, NAME, SizeCache::default())
+        Job::new(self, NAME, self.cache.clone())
     }
 
     pub(super) fn editor(&self) -> Editor {
@@ -140,7 +144,7 @@ impl Side {
     pub(super) fn request(&self, changes: Vec<FolderChange>) -> Request {
         Request {
             id: self.stamp_after(0),
-            changes,
+            changes: changes.into_iter().map(Step::Change).collect(),
             upload: None,
             expect: None,
             keep: None,
@@ -149,6 +153,89 @@ impl Side {
                 peers: Vec::new(),
             },
             is_moved: false,
+            name: None,
+            author: String::new(),
+        }
+    }
+
+    pub(super) async fn step(&self, step: Step) -> crate::Result<Applied> {
+        let mut request = self.request(Vec::new());
+        request.changes.push(step);
+        self.job().apply(&[request]).await.remove(0)
+    }
+
+    /// Deletes something for good.
+    pub(super) async fn purge(&self, target: Target, takes_removed: bool) -> crate::Result<()> {
+        let plan = self.job().plan(vec![target], takes_removed).await?;
+        for _ in 0..10 {
+            if self.job().purge(&plan).await? == Progress::Done {
+                return Ok(());
+            }
+        }
+        panic!("the deletion does not end");
+    }
+
+    /// Returns the files that any pin keeps.
+    pub(super) fn kept_files(&self) -> HashSet<Cid> {
+        let mut kept = self.reached();
+        kept.retain(|cid| ipld::inline_block(cid).is_some());
+        kept
+    }
+
+    /// Returns to a version, which need not be pinned.
+    pub(super) async fn roll_back(&self, number: u64) {
+        let rebuilt = self.job().rebuild(number).await.unwrap();
+        self.put_blocks(rebuilt.blocks);
+
+        let folder = self.folder();
+        let mut claim = VersionClaim::default();
+        claim.name = NAME.to_owned();
+        claim.number = number;
+        claim.id = rebuilt.stamp;
+        claim.stamp = self.stamp_after(folder.last_stamp());
+        claim.keep = MAX_KEEP;
+        claim.is_active = true;
+
+        let mut lineage = folder.replacement(claim.stamp, None);
+        lineage.number = number;
+        let hold = FolderHold::Version(claim.stamp).party(NAME);
+        for party in [claim.party(&rebuilt.cid), hold] {
+            self.add(rebuilt.cid, Claim::new(party, options_of(NAME, &lineage)));
+        }
+    }
+
+    /// Does what release 0.4.0 has done to thin a version. `dropped` is what the next one lacks.
+    pub(super) async fn pack(&self, number: u64, dropped: &Files) {
+        let folder = self.folder();
+        let at = folder.versions.iter().position(|it| it.number == number);
+        let (version, next) = (
+            &folder.versions[at.unwrap()],
+            &folder.versions[at.unwrap() + 1],
+        );
+
+        let editor = self.editor();
+        let name = format!("{number}_{}_{}", version.stamp, next.stamp);
+        let part = Entries::from([(name.into(), tree_of(&editor, dropped).await)]);
+        let pack = editor.directory(part, None).unwrap().cid;
+        self.put_blocks(editor.new_blocks([pack]));
+
+        let party = FolderHold::History(next.stamp / DAY).party(NAME);
+        self.add(pack, Claim::new(party, PinOptions::default()));
+        self.job().release(version).await.unwrap();
+    }
+
+    /// Leaves only the records that release 0.4.0 writes.
+    pub(super) fn forget_journal(&self) {
+        let mut claims = self.claims.lock();
+        claims.retain(|(_, party), _| {
+            !matches!(FolderHold::of(party), Some((_, FolderHold::Journal(_))))
+        });
+        for claim in claims.values_mut().flatten() {
+            let mut lineage = Lineage::of(claim).unwrap();
+            lineage.parents.clear();
+            lineage.born = None;
+            lineage.has_events = false;
+            claim.options = options_of(NAME, &lineage);
         }
     }
 
@@ -238,16 +325,21 @@ impl Side {
             claim.take_if(|claim| claim.is_expired_at(now));
         }
 
-        let mut disk = self.disk.0.lock();
+        let reached = self.reached();
+        self.disk.0.lock().retain(|cid, _| reached.contains(cid));
+    }
+
+    fn reached(&self) -> HashSet<Cid> {
         let mut pending: Vec<Cid> = self.all_pins().iter().map(|pin| pin.cid).collect();
+        let disk = self.disk.0.lock();
         let mut reached = HashSet::new();
         while let Some(cid) = pending.pop() {
-            if cid.codec() != ipld::RAW && reached.insert(cid) {
+            if reached.insert(cid) && cid.codec() != ipld::RAW {
                 let links = ipld::pb::Node::decode(&disk[&cid]).unwrap().links;
                 pending.extend(links.iter().map(|link| link.cid));
             }
         }
-        disk.retain(|cid, _| reached.contains(cid));
+        reached
     }
 
     pub(super) fn lose_block(&self, cid: Cid) -> Block {
@@ -307,6 +399,10 @@ impl Host for Side {
         } else {
             Contact::LostAt(self.parted_at.load(Ordering::Relaxed))
         }
+    }
+
+    fn awaits_earlier_release(&self) -> bool {
+        false
     }
 
     async fn pins(&self, _: &str) -> Result<Vec<Pin>> {
