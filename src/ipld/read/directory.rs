@@ -1,8 +1,9 @@
 //! Reads plain and sharded UnixFS directories, one DAG node at a time. The shard format is in
 //! [`crate::hamt`].
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
+use bytes::Bytes;
 use cluster_types::{Cid, byte_text};
 
 use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES, Walk};
@@ -15,6 +16,11 @@ use crate::{RAW, hamt, pb};
 /// Maximum number of shards remembered to detect repeated shards. A directory may have millions of
 /// shards.
 const MAX_REMEMBERED_SHARDS: usize = 16_384;
+
+/// Maximum number of shards that are read ahead, and the maximum size of each. A directory of
+/// 100,000 entries has 30,000 shards, and one of 10,000 only 1,000.
+const MAX_SHARDS_AHEAD: usize = 512;
+const MAX_AHEAD_BYTES: u64 = 16 << 10;
 
 /// Result of looking up a name in a dag-pb node.
 pub enum Child {
@@ -96,6 +102,8 @@ pub struct Entries {
     /// Shards already read. A valid directory has each shard once; with repeated shards, a few
     /// blocks could list billions of entries.
     shards: HashSet<Fingerprint>,
+    /// The blocks of pending shards that have been read with their siblings.
+    ahead: HashMap<Cid, Bytes>,
 }
 
 impl Entries {
@@ -118,6 +126,7 @@ impl Entries {
         let mut entries = Self {
             walk: Walk::with_limit(source.clone(), max_bytes),
             shards: HashSet::new(),
+            ahead: HashMap::new(),
         };
         let is_directory = entries.read(cid).await?.is_some();
         Ok(is_directory.then_some(entries))
@@ -186,16 +195,24 @@ impl Entries {
             .pending
             .unused_bytes()
             .saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
+            .saturating_sub(self.ahead.values().map(Bytes::len).sum())
     }
 
     /// Queues the links of a DAG node and returns its UnixFS kind, or `None` if it is neither a
     /// directory nor a shard.
     async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
         unixfs::check_codec(&cid)?;
-        let decoded = self.walk.descend(cid, |block| {
+        let block = match self.ahead.remove(&cid) {
+            Some(block) => self.walk.source.admit(&cid).await.map(|()| block)?,
+            None => self.walk.source.block(cid).await?,
+        };
+
+        let n_ahead = MAX_SHARDS_AHEAD.saturating_sub(self.ahead.len());
+        let decoded = self.walk.expand(cid, block, move |block| {
+            let mut shards = Vec::new();
             let (UnixFs { kind, fanout, .. }, _) = unixfs::decode_apart(&block)?;
             if !matches!(kind, Kind::Directory | Kind::Hamt) {
-                return Ok((None, LinkList::new()));
+                return Ok(((None, shards), LinkList::new()));
             }
 
             let mut links = LinkList::new();
@@ -207,11 +224,20 @@ impl Entries {
                 };
                 match listed {
                     Listed::Entry(link) => links.push(&link, Target::Entry(link.tsize)),
-                    Listed::Node(cid) => links.push(&PbLink::unnamed(cid, None), Target::Shard),
+                    Listed::Node(cid) => {
+                        if shards.len() < n_ahead {
+                            shards.push(cid);
+                        }
+                        links.push(&PbLink::unnamed(cid, None), Target::Shard)
+                    }
                 }
             })?;
-            Ok((Some(kind), links))
+            Ok(((Some(kind), shards), links))
         });
-        decoded.await
+        let (kind, shards) = decoded.await?;
+
+        let blocks = self.walk.source.small_blocks(shards, MAX_AHEAD_BYTES).await;
+        self.ahead.extend(blocks);
+        Ok(kind)
     }
 }

@@ -42,6 +42,12 @@ pub trait BlockSource: Send + Sync {
     /// Names the blocks that will be needed next, in order. A source that waits for each block may
     /// start to read them.
     fn prefetch(&self, _cids: &mut dyn Iterator<Item = Cid>) {}
+
+    /// Returns those of some blocks that are in this process and have at most `max_bytes`. Waiting
+    /// for a small block costs more than reading it, so they are read together.
+    async fn small_blocks(&self, _cids: Vec<Cid>, _max_bytes: u64) -> Vec<(Cid, Bytes)> {
+        Vec::new()
+    }
 }
 
 /// A denylist as one request sees it. Its methods fail with [`Error::Denied`].
@@ -226,6 +232,14 @@ impl Source {
     /// Says which blocks will be needed next.
     pub(super) fn prefetch(&self, mut cids: impl Iterator<Item = Cid>) {
         self.blocks.prefetch(&mut cids);
+    }
+
+    /// See [`BlockSource::small_blocks`]. Each block must pass [`Self::admit`] before its use.
+    pub(super) async fn small_blocks(&self, cids: Vec<Cid>, max_bytes: u64) -> Vec<(Cid, Bytes)> {
+        if cids.is_empty() || self.recorded.is_some() {
+            return Vec::new();
+        }
+        self.blocks.small_blocks(cids, max_bytes).await
     }
 
     /// Says that the request has produced output, or has taken one of a bounded number of steps.

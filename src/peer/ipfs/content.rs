@@ -121,6 +121,19 @@ impl Content {
         Ok(holding(memory, reader.list(offset).await?))
     }
 
+    /// Prepares to list the directory at a path, and those below it.
+    pub async fn browse(self: &Arc<Self>, caller: &Caller, path: &ContentPath) -> Result<Browser> {
+        if caller.share.is_some() {
+            return Err(Error::forbidden("a link lists one directory at a time"));
+        }
+
+        Ok(Browser {
+            _memory: self.admit(caller).await?,
+            blocks: self.reader(caller, path, false)?.blocks,
+            content: Arc::clone(self),
+        })
+    }
+
     pub async fn read(
         &self,
         caller: &Caller,
@@ -229,6 +242,32 @@ impl Content {
             filter,
             shared_as,
         })
+    }
+}
+
+/// Lists the directories of one tree, with the memory and the holders of a single request.
+pub struct Browser {
+    content: Arc<Content>,
+    blocks: Arc<dyn BlockSource>,
+    _memory: Share,
+}
+
+impl Browser {
+    /// Lists the directory `cid`, which is at `path`.
+    pub async fn list(&self, path: &ContentPath, cid: Cid) -> Result<Items<ContentEntry>> {
+        let filter = self.content.denylist.get().map(|new_filter| new_filter());
+
+        // Following the path reads all directories above, and only a denylist needs that.
+        let has_rules = filter.as_ref().is_some_and(|filter| filter.has_rules());
+        let path = if has_rules { path.clone() } else { cid.into() };
+
+        let reader = Reader {
+            blocks: Arc::clone(&self.blocks),
+            path,
+            filter,
+            shared_as: None,
+        };
+        reader.list(0).await
     }
 }
 
