@@ -36,6 +36,7 @@ mod pack;
 mod progress;
 mod proxy;
 mod prune;
+mod relocation;
 mod requests;
 mod restore;
 mod retry;

@@ -287,6 +287,13 @@ impl<T: Target> Restorer<'_, T> {
                 pin.cid
             ));
         }
+
+        let warnings = versions.relocate(&mut pin);
+        if phase == own_phase {
+            for warning in &warnings {
+                progress.warn(warning);
+            }
+        }
         if notes.never_stored && gap.is_some() {
             // A cluster takes a pin that is older than itself for one that it may have lost.
             pin.timestamp = Time::now();

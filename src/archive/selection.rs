@@ -3,11 +3,13 @@
 use std::collections::{HashMap, HashSet};
 
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, PartyKind, Pin, PinType, PublishedName, parse_cid};
+use cluster_types::spellings::composed;
+use cluster_types::{Cid, FolderHold, PartyKind, Pin, PinType, PublishedName, parse_cid};
 
 use crate::catalog::Catalog;
 use crate::lock::Context;
 use crate::manifest::{self, Manifest, Notes};
+use crate::relocation::name_of;
 use crate::source::cluster_error;
 use crate::storage::Archive;
 use crate::target::Target;
@@ -29,6 +31,7 @@ pub(crate) struct Selection {
     /// The CIDs and names that the user has given. If there are none, all pins are wanted.
     terms: HashSet<String>,
     cids: HashMap<Cid, String>,
+    folders: NamedFolders,
     now: Time,
     shards: HashSet<Cid>,
     /// For the parts whose sharded pin is known, whether they are needed.
@@ -37,6 +40,9 @@ pub(crate) struct Selection {
     /// The number of pins that are not skipped.
     pub(crate) n_pins: u64,
 }
+
+/// The IDs of the folders of a run that the user has named, each with its terms.
+type NamedFolders = HashMap<String, Vec<String>>;
 
 const fn is_part(pin: &Pin) -> bool {
     matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag)
@@ -58,10 +64,11 @@ impl Selection {
                 .iter()
                 .filter_map(|term| Some((parse_cid(term).ok()?, term.clone())))
                 .collect(),
+            folders: find_folders(manifest, terms).await?,
             now: Time::now(),
             shards: HashSet::new(),
             parts: HashMap::new(),
-            versions: Versions::new(&[], &[]),
+            versions: Versions::default(),
             n_pins: 0,
         };
 
@@ -76,7 +83,7 @@ impl Selection {
                 this.use_earlier_clock(target, progress).await;
             }
 
-            for term in this.matches(&pin, &notes) {
+            for term in this.matches(&pin, &notes, &this.folders) {
                 unmatched.remove(&term);
             }
             match pin.pin_type {
@@ -101,10 +108,8 @@ impl Selection {
             )));
         }
 
-        if !published.is_empty() {
-            let live = target.names().await.map_err(cluster_error)?;
-            this.versions = Versions::new(&published, &live);
-        }
+        let versions = Versions::read_from(target, &published).await;
+        this.versions = versions.map_err(cluster_error)?;
 
         for (root, index, choice) in sharded {
             let Some(index) = index else { continue };
@@ -141,9 +146,11 @@ impl Selection {
                 run => run?,
             };
 
+            let folders = find_folders(&run, std::slice::from_ref(term)).await?;
             for pin in run.pins() {
                 let (pin, notes) = pin?;
-                if notes.archive_error.is_empty() && self.matches(&pin, &notes).contains(term) {
+                let is_named = self.matches(&pin, &notes, &folders).contains(term);
+                if is_named && notes.archive_error.is_empty() {
                     return Ok(Some(id));
                 }
                 tokio::task::coop::consume_budget().await;
@@ -168,9 +175,9 @@ impl Selection {
         }
     }
 
-    /// Returns the terms that name a pin: by its CID, its file name, the name of a claim, or a
-    /// published name.
-    fn matches(&self, pin: &Pin, notes: &Notes) -> Vec<String> {
+    /// Returns the terms that name a pin: by its CID, its file name, the name of a claim, or the
+    /// name of a folder whose version or history it is.
+    fn matches(&self, pin: &Pin, notes: &Notes, folders: &NamedFolders) -> Vec<String> {
         if self.terms.is_empty() || is_part(pin) {
             return Vec::new();
         }
@@ -180,12 +187,22 @@ impl Selection {
             .into_iter()
             .map(str::to_owned)
             .collect::<Vec<_>>();
-        names.extend(pin.claims().into_iter().map(|claim| claim.options.name));
-        let published = PublishedName::from_pins(std::slice::from_ref(pin));
-        names.extend(published.into_iter().map(|name| name.name));
-
+        let claims = pin.claims();
+        names.extend(claims.iter().map(|claim| claim.options.name.clone()));
         names.retain(|name| !name.is_empty() && self.terms.contains(name));
         names.extend(self.cids.get(&pin.cid).cloned());
+
+        let mut ids: Vec<String> = pin.version_claims().map(|claim| claim.name).collect();
+        // History that has expired would return without an expiry.
+        for claim in claims.iter().filter(|it| !it.is_expired_at(self.now)) {
+            ids.extend(FolderHold::of(&claim.party).map(|(id, _)| id.to_owned()));
+        }
+        names.extend(
+            ids.iter()
+                .filter_map(|id| folders.get(id))
+                .flatten()
+                .cloned(),
+        );
         names
     }
 
@@ -201,7 +218,7 @@ impl Selection {
                         .iter()
                         .all(|claim| claim.party.kind() != PartyKind::Upload)
             }
-            _ if !self.terms.is_empty() => !self.matches(pin, notes).is_empty(),
+            _ if !self.terms.is_empty() => !self.matches(pin, notes, &self.folders).is_empty(),
             _ if pin.is_expired_at(self.now) => return Choice::Expired,
             _ => true,
         };
@@ -234,6 +251,35 @@ impl Selection {
         nodes.push(index);
         Ok(nodes)
     }
+}
+
+/// Finds the folders that some terms name. Only all versions together tell the name of a folder.
+async fn find_folders(manifest: &Manifest, terms: &[String]) -> Result<NamedFolders> {
+    let mut named = NamedFolders::new();
+    if terms.is_empty() {
+        return Ok(named);
+    }
+
+    let mut published = Vec::new();
+    for pin in manifest.pins() {
+        let (pin, _) = pin?;
+        if pin.has_versions() {
+            published.push(pin);
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+
+    let mut ids: HashMap<String, Vec<String>> = HashMap::new();
+    for folder in PublishedName::from_pins(&published) {
+        let name = composed(name_of(&folder)).into_owned();
+        ids.entry(name).or_default().push(folder.name);
+    }
+    for term in terms {
+        for id in ids.get(&*composed(term)).into_iter().flatten() {
+            named.entry(id.clone()).or_default().push(term.clone());
+        }
+    }
+    Ok(named)
 }
 
 fn links(catalog: &Catalog, cid: &Cid) -> Result<Vec<Cid>> {

@@ -5,6 +5,7 @@ mod bucket;
 mod clocks;
 mod cluster;
 mod faults;
+mod folders;
 mod histories;
 mod lines;
 mod s3;
@@ -197,6 +198,15 @@ impl World {
 
     async fn restore_with(&self, run: &str, pins: &[Cid], allows_public: bool) -> Result<Restored> {
         let pins = pins.iter().map(Cid::to_string).collect();
+        self.restore_named(run, pins, allows_public).await
+    }
+
+    async fn restore_named(
+        &self,
+        run: &str,
+        pins: Vec<String>,
+        allows_public: bool,
+    ) -> Result<Restored> {
         let options = RestoreOptions {
             run: run.into(),
             pins,

@@ -5,58 +5,103 @@
 //! withdrawn version would go live.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use cluster_types::{Cid, Claim, Party, Pin, PublishedName, VersionClaim};
+use cluster_client::{RestClient, Result};
+use cluster_types::{Cid, Claim, FolderHold, Party, Pin, PublishedName, VersionClaim};
 
-/// The published names of a run or a backup.
+use crate::relocation::{Relocations, name_of};
+use crate::target::Target;
+
+/// The published names of a run or a backup, by their IDs.
+#[derive(Default)]
 pub struct Versions {
-    /// The CID and the stamp of each name's current version in the archive.
-    archived: HashMap<String, (Cid, u64)>,
-    /// The highest stamp of an active claim that the cluster is known to have, by name.
+    archived: HashMap<String, Current>,
+    /// The highest stamp of an active claim that the cluster is known to have, by the ID there.
     live: RefCell<HashMap<String, u64>>,
-    /// The folders that have left the archive's current version behind, and would release it again.
-    outdated: HashSet<String>,
+    relocations: Relocations,
+}
+
+/// The current version of a name in the archive.
+struct Current {
+    name: String,
+    cid: Cid,
+    stamp: u64,
+    /// Whether the folder has left this version behind, and would release it again.
+    is_outdated: bool,
 }
 
 impl Versions {
-    /// Takes the pins of the run that are versions, and the names of the cluster.
-    pub fn new(pins: &[Pin], live: &[PublishedName]) -> Self {
-        let current = |name: &PublishedName| {
-            name.current
-                .as_ref()
-                .map(|one| (name.name.clone(), (one.cid, one.stamp)))
-        };
-        let archived = PublishedName::from_pins(pins);
-        let archived: HashMap<_, _> = archived.iter().filter_map(current).collect();
+    /// Compares the pins of a backup that are versions with the names of the cluster.
+    pub async fn read(client: &RestClient, pins: &[Pin]) -> Result<Self> {
+        Self::read_from(client, pins).await
+    }
 
-        let mut outdated = HashSet::new();
-        for name in live {
-            if let Some((cid, stamp)) = archived.get(&name.name)
-                && would_release(name, cid, *stamp)
+    pub(crate) async fn read_from(target: &impl Target, pins: &[Pin]) -> Result<Self> {
+        if pins.is_empty() {
+            return Ok(Self::default());
+        }
+
+        let live = target.names().await?;
+        let folders = PublishedName::from_pins(pins);
+        let relocations = Relocations::find(target, &folders, &live).await?;
+
+        let mut archived = HashMap::new();
+        for folder in &folders {
+            let Some(version) = &folder.current else {
+                continue;
+            };
+
+            let id = relocations.id_of(folder.id());
+            let own = live.iter().find(|own| own.id() == id);
+            let current = Current {
+                name: name_of(folder).to_owned(),
+                cid: version.cid,
+                stamp: version.stamp,
+                is_outdated: own.is_some_and(|own| would_release(own, &version.cid, version.stamp)),
+            };
+            archived.insert(folder.id().to_owned(), current);
+        }
+
+        let stamp_of =
+            |own: &PublishedName| Some((own.id().to_owned(), own.current.as_ref()?.stamp));
+        Ok(Self {
+            archived,
+            live: RefCell::new(live.iter().filter_map(stamp_of).collect()),
+            relocations,
+        })
+    }
+
+    /// Moves the claims of the folders whose ID or name another folder has in the cluster. This is
+    /// the last change to a pin before it is sent. Returns a warning for each such folder whose
+    /// current version the pin is.
+    pub fn relocate(&self, pin: &mut Pin) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for claim in pin.version_claims() {
+            if let Some(current) = self.archived.get(&claim.name)
+                && (current.cid, current.stamp) == (pin.cid, claim.stamp)
+                && let Some(place) = self.relocations.get(&claim.name)
             {
-                outdated.insert(name.name.clone());
+                warnings.push(format!(
+                    "{:?} is restored as {:?}, because another folder has taken its place",
+                    current.name, place.name
+                ));
             }
         }
 
-        let stamps = live.iter().filter_map(current);
-        let stamps = stamps.map(|(name, (_, stamp))| (name, stamp));
-        Self {
-            archived,
-            live: RefCell::new(stamps.collect()),
-            outdated,
-        }
+        self.relocations.apply(pin);
+        warnings
     }
 
     /// Keeps the archive's current version of a folder for the users, if that would release it
     /// again. Returns the folder's name.
     pub(crate) fn keep_outdated(&self, pin: &mut Pin) -> Option<String> {
         let mut claims = pin.claims();
-        let (version, mut options) = claims.iter().find_map(|claim| {
+        let (current, mut options) = claims.iter().find_map(|claim| {
             let version = VersionClaim::of(&claim.party, &pin.cid)?;
-            let (current, _) = self.archived.get(&version.name)?;
-            let is_outdated = *current == pin.cid && self.outdated.contains(&version.name);
-            is_outdated.then(|| (version, claim.options.clone()))
+            let current = self.archived.get(&version.name)?;
+            let is_outdated = current.cid == pin.cid && current.is_outdated;
+            is_outdated.then(|| (current, claim.options.clone()))
         })?;
         if claims.iter().any(|claim| claim.party == Party::users()) {
             return None;
@@ -65,13 +110,13 @@ impl Versions {
         options.metadata = None;
         claims.push(Claim::new(Party::users(), options));
         pin.set_claims(claims);
-        Some(version.name)
+        Some(current.name.clone())
     }
 
     fn is_old(&self, pin: &Pin, claim: &VersionClaim) -> bool {
         self.archived
             .get(&claim.name)
-            .is_some_and(|(cid, stamp)| *cid != pin.cid && claim.stamp <= *stamp)
+            .is_some_and(|current| current.cid != pin.cid && claim.stamp <= current.stamp)
     }
 
     /// Returns whether a pin is an older version of some name.
@@ -84,7 +129,7 @@ impl Versions {
         pin.version_claims().any(|claim| {
             self.archived
                 .get(&claim.name)
-                .is_some_and(|(cid, _)| *cid == pin.cid)
+                .is_some_and(|current| current.cid == pin.cid)
         })
     }
 
@@ -106,19 +151,23 @@ impl Versions {
 
         let live = self.live.borrow();
         let would_win = |claim: &VersionClaim| {
-            self.is_old(pin, claim) && live.get(&claim.name) < Some(&claim.stamp)
+            let id = self.relocations.id_of(&claim.name);
+            self.is_old(pin, claim) && live.get(id) < Some(&claim.stamp)
         };
-        let version = |claim: &Claim| VersionClaim::of(&claim.party, &pin.cid).filter(would_win);
+
+        // A hold without its version would be released, and the content with it.
+        let mut names = Vec::new();
+        let mut parties = Vec::new();
+        for version in pin.version_claims().filter(would_win) {
+            names.extend(self.archived.get(&version.name).map(|it| it.name.clone()));
+            parties.push(version.party(&pin.cid));
+            parties.push(FolderHold::Version(version.stamp).party(&version.name));
+        }
+
         let (mut held, mut claims): (Vec<Claim>, Vec<Claim>) = pin
             .claims()
             .into_iter()
-            .partition(|claim| version(claim).is_some());
-        let names = held
-            .iter()
-            .filter_map(version)
-            .map(|claim| claim.name)
-            .collect();
-
+            .partition(|claim| parties.contains(&claim.party));
         if let Some(claim) = held.pop() {
             if claims.is_empty() {
                 claims.push(Claim::new(Party::users(), claim.options));
