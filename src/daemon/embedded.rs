@@ -2,6 +2,7 @@
 //! stops last.
 
 use cluster_compat::config::Config;
+use cluster_types::{Cid, Pin};
 use node::{Node, NodeArgs, NodeOptions, StoreStatus};
 use tracing::{info, warn};
 use wire::health::{FaultKind, StoreFault, StoreReport};
@@ -134,7 +135,45 @@ pub(super) fn trash(cluster: &requests::Cluster) -> blockstore::gc::TrashList {
 pub(super) fn cluster_view(cluster: &requests::Cluster) -> node::ClusterView {
     let daemons = cluster.daemons_by_member();
     let member = |(peer, daemon, is_trusted)| node::Member::new(peer, daemon, is_trusted);
-    node::ClusterView::new(cluster.peer(), cluster.pin_lookup(), move || {
+    let lookup = cluster.pin_lookup();
+    let served_pin = move |cid: &Cid| Ok(lookup(cid)?.and_then(without_removed_folders));
+    node::ClusterView::new(cluster.peer(), served_pin, move || {
         daemons().into_iter().map(member).collect()
     })
+}
+
+/// Returns a pin as it would be with an empty trash. What only a removed folder keeps is not the
+/// cluster's content, so a cluster-only gateway does not serve it.
+fn without_removed_folders(pin: Pin) -> Option<Pin> {
+    let mut claims = pin.claims();
+    let removed = claims.extract_if(.., |claim| claim.party.as_removed_folder().is_some());
+    if removed.count() == 0 {
+        return Some(pin);
+    }
+
+    claims.retain(|claim| !claim.is_given_up());
+    (!claims.is_empty()).then(|| pin.with_only(claims))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::{Claim, FolderHold, Party, PinMode, PinOptions};
+
+    use super::*;
+
+    #[test]
+    fn gateway_serves_nothing_for_a_removed_folder() {
+        let party = FolderHold::Version(1).party("papers").in_removed_folder(2);
+        let removed = Claim::new(party, PinOptions::default());
+        let mut direct = Claim::new(Party::users(), PinOptions::default());
+        direct.options.mode = PinMode::Direct;
+
+        let served_depth = |claims| {
+            let mut pin = Pin::new(Cid::default());
+            pin.set_claims(claims);
+            without_removed_folders(pin).map(|pin| pin.max_depth)
+        };
+        assert_eq!(served_depth(vec![removed.clone()]), None);
+        assert_eq!(served_depth(vec![removed, direct]), Some(0));
+    }
 }
