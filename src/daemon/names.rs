@@ -28,7 +28,7 @@ impl CurrentVersions for Versions {
 
 /// Applies `ipfs_connector.names`, and warns about hosts that this peer cannot serve.
 pub(super) fn start(config: &Config, cluster: &Cluster, node: Option<&Node>) {
-    cluster.file_layer().publish_ipns(&config.names);
+    cluster.file_layer().bind_names(&config.names);
 
     let obstacle = match node {
         Some(node) => {

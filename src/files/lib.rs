@@ -6,10 +6,12 @@
 //! | Module | Subject |
 //! | --- | --- |
 //! | `view` | The entrance: `Files` as one caller sees it. |
-//! | `names` | Published names: their versions, switches, rollbacks, sources and IPNS records. |
+//! | `tree` | The operations on files by their paths, which start with the name of a folder. |
+//! | `names` | Published names: their IDs, versions, switches, rollbacks, sources and IPNS records. |
 //! | `folders` | Runs the rules of the crate `folders` on this peer. |
 //! | `shares` | Links that share one file or directory, each through a token. |
-//! | `undo` | The trash: the logs of removed pins, and restoring from them. |
+//! | `trash` | The one trash of files, folders and pins, and deletion for good. |
+//! | `undo` | The logs of removed pins, and restoring from them. |
 //! | `usage` | The report of what takes the space. |
 //! | `mfs` | The replicated root of the daemon's MFS. |
 
@@ -17,6 +19,8 @@ mod folders;
 mod mfs;
 mod names;
 mod shares;
+mod trash;
+mod tree;
 mod undo;
 pub mod usage;
 mod view;
@@ -40,6 +44,7 @@ use self::names::ipns::IpnsPublisher;
 use self::names::publisher::Publisher;
 use self::shares::Shares;
 pub use self::shares::{AddressFinder, ShareAddresses};
+use self::trash::Trash;
 pub use self::undo::IsStored;
 use self::undo::Undo;
 pub use self::view::View;
@@ -53,7 +58,9 @@ pub struct FileLayer {
     pub mfs: Arc<MfsReplicator>,
     /// Set once during startup.
     pub share_addresses: OnceLock<AddressFinder>,
+    host: Arc<ClusterHost>,
     folders: Folders,
+    trash: Arc<Trash>,
     ipns: Arc<IpnsPublisher>,
     followed: Arc<FollowedNames>,
 }
@@ -68,25 +75,30 @@ impl FileLayer {
 
     fn new(peer: Arc<Peer>, limits: config::Undo) -> Self {
         let directory = NameDirectory::start(&peer);
-        let names = Publisher::start(&peer, &directory);
-        let shares = Shares::start(&peer, &directory);
+        let followed = Arc::default();
+        let names = Publisher::start(&peer, &directory, &followed);
+        let host = Arc::new(ClusterHost::new(&peer, &names));
+        let shares = Shares::start(&peer, &directory, &host);
 
         Self {
             mfs: MfsReplicator::new(&peer),
             undo: Undo::start(&peer, limits, &shares),
-            folders: Folders::start(&peer, ClusterHost::new(&peer, &names)),
+            folders: Folders::start(&peer, &host),
+            trash: Trash::start(&peer, &names, &shares, &host),
             ipns: IpnsPublisher::new(&peer.ipfs, &peer.tasks),
-            followed: Arc::default(),
             share_addresses: OnceLock::new(),
+            followed,
+            host,
             names,
             shares,
             peer,
         }
     }
 
-    /// Keeps the IPNS records of the configured keys pointing at the current versions of their
-    /// names.
-    pub fn publish_ipns(&self, config: &config::Names) {
+    /// Binds the names of the configured hosts and keys, and keeps the IPNS records of those keys
+    /// pointing at the current versions.
+    pub fn bind_names(&self, config: &config::Names) {
+        self.names.bindings.configure(config);
         if !config.ipns_keys.is_empty() {
             self.ipns.start(config, &self.published_names().subscribe());
         }

@@ -4,20 +4,17 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_api::{Files, Items, NameApi, PublicHosts, Result};
+use cluster_api::{Files, Items, NameApi, PublicHosts, Result, TrashApi, TreeApi};
 use cluster_types::go::time::Duration;
 use cluster_types::{
     Cid, ContentEntry, ContentFormat, ContentPath, FilePin, FileQuery, Page, Pin, RemovedPin,
     RestoredPin, SpaceUsage,
 };
 use macros::outline_futures;
-use peer::memory::charging_large_pins;
 use peer::writes::{Change, Request};
 use peer::{Caller, Peer};
 use state::consensus::operation;
-use state::removed::Log;
 
-use crate::undo::Restorer;
 use crate::{FileLayer, usage};
 
 /// The file layer as one caller sees it. A guest's view must be wrapped, because this one filters
@@ -53,29 +50,20 @@ impl View {
         let acknowledger = &self.peer.writer.acknowledger;
         acknowledger.wait_for_record(cid, &self.caller.notice).await
     }
-
-    /// Returns the log of the removals that the caller can undo.
-    fn log(&self) -> Log {
-        if self.caller.is_guest {
-            Log::Guest(self.caller.party.clone())
-        } else {
-            Log::Cluster
-        }
-    }
-
-    fn restorer(&self, needs_content: bool) -> Restorer {
-        Restorer {
-            log: self.log(),
-            caller: self.caller.clone(),
-            needs_content,
-        }
-    }
 }
 
 #[async_trait]
 #[outline_futures]
 impl Files for View {
     fn names(&self) -> Result<Arc<dyn NameApi>> {
+        Ok(Arc::new(self.clone()))
+    }
+
+    fn tree(&self) -> Result<Arc<dyn TreeApi>> {
+        Ok(Arc::new(self.clone()))
+    }
+
+    fn trash(&self) -> Result<Arc<dyn TrashApi>> {
         Ok(Arc::new(self.clone()))
     }
 
@@ -142,26 +130,15 @@ impl Files for View {
     }
 
     fn removed_pins(&self, since: Option<Duration>, checks_content: bool) -> Items<RemovedPin> {
-        let undo = Arc::clone(&self.layer.undo);
-        let log = self.log();
-        let removed = self.peer.list(0, move || {
-            if checks_content {
-                undo.list_with_content(log, since)
-            } else {
-                undo.list(log, since)
-            }
-        });
-        charging_large_pins(removed, |removed| removed.pin.excess_bytes())
+        self.list_removed(since, checks_content)
     }
 
     async fn restore_pin(&self, cid: Cid, needs_content: bool) -> Result<RestoredPin> {
-        let restorer = self.restorer(needs_content);
-        self.layer.undo.restore(&restorer, cid).await
+        self.restore_removed(cid, needs_content).await
     }
 
     fn restore_pins(&self, since: Duration, needs_content: bool) -> Items<RestoredPin> {
-        let restorer = self.restorer(needs_content);
-        self.layer.undo.restore_recent(restorer, since)
+        self.restore_removed_since(since, needs_content)
     }
 
     async fn space(&self) -> Result<SpaceUsage> {

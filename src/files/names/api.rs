@@ -4,15 +4,15 @@ use async_trait::async_trait;
 use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, NameApi, Publication, Result};
 use cluster_types::{
     ChangedFolder, Cid, FolderMoment, FolderRequest, Format, NameVersion, PathVersion,
-    PublishedName, RemovedPath, check_published_name,
+    PublishedName, RemovedPath,
 };
 use futures::{TryStreamExt as _, future};
 use macros::outline_futures;
 use peer::uploads::add::Client;
 use peer::writes::Request;
-use state::consensus::operation;
 
 use super::draft::{Draft, refuse};
+use super::naming::check_folder_name;
 use super::publisher::unknown_name;
 use crate::View;
 
@@ -26,7 +26,7 @@ impl View {
     /// Refuses a caller that may not change a name. The claims of a version are not the caller's
     /// own, so the write path cannot do that. `None` stands for a change that loses versions, which
     /// no token for publishing may make.
-    fn check_publisher(&self, name: Option<&str>) -> Result<()> {
+    pub(crate) fn check_publisher(&self, name: Option<&str>) -> Result<()> {
         let is_listed = self
             .caller
             .publishable
@@ -49,14 +49,26 @@ impl View {
             return Ok(());
         }
 
-        let is_own_version = self.peer.reader.get_local(cid)?.is_some_and(|pin| {
-            pin.version_claims()
-                .any(|claim| self.caller.publishable.contains(&claim.name))
-        });
-        if is_own_version {
-            return Ok(());
+        // A claim has an ID, which may be the text of a name that another folder has.
+        for name in &self.caller.publishable {
+            let found = self.layer.names.directory.find(name).await?;
+            let mut versions = found.iter().flat_map(|found| &found.versions);
+            if versions.any(|version| version.cid == *cid) {
+                return Ok(());
+            }
         }
         self.refuse_unless_public(&cid.to_string()).await
+    }
+
+    /// Refuses the removal of a name that this peer would publish again.
+    pub(crate) fn refuse_followed(&self, name: &str) -> Result<()> {
+        let Some(source) = self.layer.followed.source_of(name) else {
+            return Ok(());
+        };
+        Err(Error::bad_request(format!(
+            "this peer follows {source}, and would publish {name} again; first run on it: \
+             ipfs-cluster-service config set ipfs_connector.names.follow.{name} \"\""
+        )))
     }
 
     /// Refuses a source that may lead to content that a token for publishing has not sent itself.
@@ -77,14 +89,14 @@ impl View {
 #[outline_futures]
 impl NameApi for View {
     async fn list(&self) -> Result<Vec<PublishedName>> {
-        let mut names = self.layer.names.directory.list().await?;
+        let mut names = self.layer.names.directory.named().await?;
         self.layer.followed.complete(&mut names);
         Ok(names.into_iter().map(|name| self.annotate(name)).collect())
     }
 
     async fn get(&self, name: &str) -> Result<PublishedName> {
-        check_published_name(name).map_err(Error::bad_request)?;
-        let found = match self.layer.names.directory.get(name).await? {
+        check_folder_name(name)?;
+        let found = match self.layer.names.directory.find(name).await? {
             Some(found) => found,
             None if self.layer.followed.source_of(name).is_some() => {
                 PublishedName::without_versions(name)
@@ -107,7 +119,7 @@ impl NameApi for View {
             Publication::Cid(mut pin) => {
                 Box::pin(self.check_publishers_source(&pin.cid)).await?;
 
-                let draft = Draft::begin(publisher, name, keep, &pin.options).await?;
+                let draft = Draft::begin(publisher, name, keep, &pin.options, &self.caller).await?;
                 // Content that is pinned already stays on its peers.
                 if self.peer.reader.get_local(&pin.cid)?.is_none() {
                     draft.prefer_holders(&mut pin.options);
@@ -129,7 +141,8 @@ impl NameApi for View {
                     Box::pin(self.refuse_unless_public("a CAR file")).await?;
                 }
 
-                let draft = Draft::begin(publisher, name, keep, &params.options).await?;
+                let draft =
+                    Draft::begin(publisher, name, keep, &params.options, &self.caller).await?;
                 draft.prefer_holders(&mut params.options);
                 let client = self
                     .caller
@@ -159,32 +172,32 @@ impl NameApi for View {
     async fn rollback(&self, name: &str, version: Option<&str>) -> Result<NameVersion> {
         self.check_publisher(Some(name))?;
 
-        let version = operation(self.layer.names.rollback(name, version, &self.caller)).await?;
+        let version = Box::pin(self.roll_back(name, version)).await?;
         self.wait_for_record(version.cid).await?;
         Ok(version)
     }
 
     async fn remove(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         self.check_publisher(None)?;
-        if version.is_none()
-            && let Some(source) = self.layer.followed.source_of(name)
-        {
-            return Err(Error::bad_request(format!(
-                "this peer follows {source}, and would publish {name} again; first run on it: \
-                 ipfs-cluster-service config set ipfs_connector.names.follow.{name} \"\""
-            )));
-        }
+        let Some(wanted) = version else {
+            return Ok(Box::pin(self.remove_folder(name)).await?.versions);
+        };
 
         // MFS may link to the content, so its recent writes are replicated first.
         Box::pin(self.layer.mfs.before_unpin()).await;
-        let removed = self.layer.names.remove(name, version, &self.caller).await?;
-        Box::pin(self.layer.shares.on_removed(name, &removed)).await?;
+        let publisher = &self.layer.names;
+        let found = publisher.read(name).await?;
+        let found = found.ok_or_else(|| unknown_name(name))?;
+        let mut removed = publisher
+            .remove_version(&found, wanted, &self.caller)
+            .await?;
 
-        let waits = removed
-            .iter()
-            .map(|version| self.wait_for_record(version.cid));
-        future::try_join_all(waits).await?;
-        Ok(removed)
+        let versions = std::slice::from_ref(&removed);
+        Box::pin(self.layer.shares.on_removed(found.id(), versions)).await?;
+        self.wait_for_record(removed.cid).await?;
+
+        removed.name = found.name;
+        Ok(vec![removed])
     }
 
     async fn change_folder(

@@ -1,4 +1,7 @@
 //! Reads the published names from this peer's copy of the pinset, and announces their changes.
+//!
+//! Only `find`, `named`, `name_of`, `pick` and the channel `current` know names. Everything else goes
+//! by IDs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -7,6 +10,7 @@ use std::time::Duration;
 
 use base::task::spawn_blocking;
 use cluster_api::{Error, Result};
+use cluster_types::spellings::composed;
 use cluster_types::{
     CLAIM_PREFIX, Cid, FolderHold, Lineage, NameVersion, Party, Pin, PublishedName, VersionClaim,
     VersionState,
@@ -21,6 +25,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::roster::{Roster, ids_for};
+
 /// Changes within this time are announced together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
@@ -34,12 +40,18 @@ pub(super) type CurrentVersions = Option<Arc<BTreeMap<String, NameVersion>>>;
 pub struct NameDirectory {
     consensus: Arc<dyn Consensus>,
     sync: Arc<PinsetSync>,
-    /// The CIDs that are known to be versions, with their names. They select the events that
+    /// The CIDs that are known to be versions, with their IDs. They select the events that
     /// matter, and replace the index while it is being built. The lock is never held across an
     /// await.
     cids: Mutex<HashMap<Cid, BTreeSet<String>>>,
-    /// The names that must be read again. The lock is never held across an await.
+    /// The IDs that must be read again. The lock is never held across an await.
     dirty: Mutex<BTreeSet<String>>,
+    /// The names as of the last announcement, with the value of `n_gaps` that it has covered. The
+    /// lock is never held across an await.
+    announced: Mutex<(Arc<Roster>, u64)>,
+    /// The titles in NFC that were written since then, each with its ID. The lock is never held
+    /// across an await.
+    new_titles: Mutex<BTreeSet<(String, String)>>,
     /// Counts the times that pins may have changed without an event for each: the start, and bulk
     /// loads.
     n_gaps: AtomicU64,
@@ -58,6 +70,8 @@ impl NameDirectory {
             sync: Arc::clone(&peer.sync),
             cids: Mutex::default(),
             dirty: Mutex::default(),
+            announced: Mutex::default(),
+            new_titles: Mutex::default(),
             n_gaps: AtomicU64::new(1),
             n_scanned_gaps: tokio::sync::Mutex::new(0),
             changed: Notify::new(),
@@ -82,6 +96,31 @@ impl NameDirectory {
         for name in names.into_iter().chain(before.unwrap_or_default()) {
             self.mark_dirty(name);
         }
+        if let Some(pin) = pin {
+            self.note_titles(pin);
+        }
+    }
+
+    /// Records the titles in the versions of a pin that was written.
+    pub(super) fn note_titles(&self, pin: &Pin) {
+        if !pin.has_versions() {
+            return;
+        }
+
+        for claim in pin.claims() {
+            if let Some(version) = VersionClaim::of(&claim.party, &pin.cid)
+                && let Some(title) = Lineage::of(&claim).and_then(|lineage| lineage.title)
+            {
+                self.on_titled(&version.name, &title.name);
+            }
+        }
+    }
+
+    /// Records that a folder may have a name, so that it is found before the next announcement.
+    pub(super) fn on_titled(&self, id: &str, name: &str) {
+        let title = (composed(name).into_owned(), id.to_owned());
+        self.new_titles.lock().insert(title);
+        self.mark_dirty(id.to_owned());
     }
 
     fn mark_dirty(&self, name: String) {
@@ -100,15 +139,95 @@ impl NameDirectory {
         self.sync.check(PinsetUse::Read).is_ok()
     }
 
-    /// Returns all names. Fails if this peer does not know the pinset.
+    /// Returns all folders, with their IDs as their names. Fails if this peer does not know the
+    /// pinset.
     pub(crate) async fn list(&self) -> Result<Vec<PublishedName>> {
         Ok(PublishedName::from_pins(&self.pins(None).await?))
     }
 
-    /// Returns one name. Fails if this peer does not know the pinset.
-    pub(crate) async fn get(&self, name: &str) -> Result<Option<PublishedName>> {
-        let names = PublishedName::from_pins(&self.pins(Some(name)).await?);
-        Ok(names.into_iter().find(|found| found.name == name))
+    /// Returns the folder with an ID, which it has as its name. Fails if this peer does not know the
+    /// pinset.
+    pub(crate) async fn get(&self, id: &str) -> Result<Option<PublishedName>> {
+        let names = PublishedName::from_pins(&self.pins(Some(id)).await?);
+        Ok(names.into_iter().find(|found| found.name == id))
+    }
+
+    /// Returns all folders with their names, in the order of those.
+    pub(crate) async fn named(&self) -> Result<Vec<PublishedName>> {
+        let folders = self.list().await?;
+        let roster = Roster::of(&folders);
+
+        let mut named: Vec<_> = folders.into_iter().map(|it| roster.named(it)).collect();
+        named.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(named)
+    }
+
+    /// Returns the folder with a name, in any Unicode form.
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<PublishedName>> {
+        // The roster may lag, so it only says where to look. These IDs may have got the name since.
+        // The titles are taken first, because an announcement moves them into the roster.
+        let mut unannounced = self.newly_titled(name);
+        let mut roster = self.roster().await?;
+        unannounced.extend(ids_for(name).take(1));
+        unannounced.push(roster.free_id(name));
+
+        let mut read: HashMap<String, Option<PublishedName>> = HashMap::new();
+        loop {
+            let holder = roster.id_of(name);
+            if let Some(found) = holder.and_then(|id| read.remove(id)) {
+                return Ok(found.map(|found| roster.named(found)));
+            }
+
+            unannounced.retain(|id| !read.contains_key(id));
+            let Some(id) = holder.map(str::to_owned).or_else(|| unannounced.pop()) else {
+                return Ok(None);
+            };
+
+            let found = self.get(&id).await?;
+            roster = roster.updated([(id.as_str(), found.as_ref())]);
+            read.insert(id, found);
+        }
+    }
+
+    /// Returns the name of the folder with an ID, or the ID if there is no such folder.
+    pub(crate) async fn name_of(&self, id: &str) -> Result<String> {
+        let found = self.get(id).await?;
+        let roster = self.roster().await?.updated([(id, found.as_ref())]);
+
+        // The folder whose name it asks for may have just given that up.
+        let wanted = found.as_ref().and_then(PublishedName::title);
+        if found.is_some() && roster.name_of(id) != wanted.map_or(id, |title| &title.name) {
+            return Ok(Roster::of(&self.list().await?).name_of(id).to_owned());
+        }
+        Ok(roster.name_of(id).to_owned())
+    }
+
+    /// Picks the folder with a name from a value of the channel `all`.
+    pub(super) fn pick<'a>(
+        &self,
+        all: &'a BTreeMap<String, PublishedName>,
+        name: &str,
+    ) -> Option<&'a PublishedName> {
+        let (roster, _) = &*self.announced.lock();
+        all.get(roster.id_of(name)?)
+    }
+
+    /// Returns the announced roster, unless pins have changed without events since.
+    async fn roster(&self) -> Result<Arc<Roster>> {
+        self.sync.check(PinsetUse::Read)?;
+
+        let (roster, n_gaps) = self.announced.lock().clone();
+        if n_gaps == self.n_gaps.load(Ordering::Relaxed) {
+            return Ok(roster);
+        }
+        Ok(Arc::new(Roster::of(&self.list().await?)))
+    }
+
+    fn newly_titled(&self, name: &str) -> Vec<String> {
+        let name = composed(name);
+        let titles = self.new_titles.lock();
+        let matching = titles.iter().filter(|(title, _)| *title == name);
+        matching.map(|(_, id)| id.clone()).collect()
     }
 
     /// Prepares a removed pin for its restore.
@@ -152,17 +271,17 @@ impl NameDirectory {
     }
 
     /// Returns at least the pins that are versions or holds of a folder.
-    pub(crate) async fn folder_pins(&self, name: &str) -> Result<Vec<Pin>> {
-        let name = Some(name);
-        let prefixes = vec![VersionClaim::key_prefix(name), FolderHold::key_prefix(name)];
-        self.pins_with(prefixes, name).await
+    pub(crate) async fn folder_pins(&self, id: &str) -> Result<Vec<Pin>> {
+        let id = Some(id);
+        let mut prefixes = vec![VersionClaim::key_prefix(id)];
+        prefixes.extend(FolderHold::key_prefixes(id));
+        self.pins_with(prefixes, id).await
     }
 
-    /// Returns the names that have holds.
+    /// Returns the IDs that have holds.
     pub(crate) async fn held_names(&self) -> Result<BTreeSet<String>> {
-        let pins = self
-            .pins_with(vec![FolderHold::key_prefix(None)], None)
-            .await?;
+        let prefixes = FolderHold::key_prefixes(None).into();
+        let pins = self.pins_with(prefixes, None).await?;
         Ok(pins.iter().flat_map(names_of).collect())
     }
 
@@ -229,28 +348,30 @@ impl NameDirectory {
 
     async fn announce_changes(self: Arc<Self>) {
         self.sync.synced().await;
-        let mut n_announced_gaps = 0;
         loop {
-            let n_gaps = self.n_gaps.load(Ordering::Relaxed);
-            if let Err(cause) = self.announce(n_gaps != n_announced_gaps).await {
-                // The failed attempt has taken the dirty names, so the next one reads all.
+            if let Err(cause) = self.announce().await {
+                // The failed attempt has taken the dirty IDs, so the next one reads all.
                 warn!(target: "cluster", "cannot read the published names: {cause}");
-                n_announced_gaps = 0;
+                self.announced.lock().1 = 0;
                 sleep(RETRY_DELAY).await;
                 continue;
             }
 
-            n_announced_gaps = n_gaps;
             sleep(DEBOUNCE).await;
             self.changed.notified().await;
         }
     }
 
     /// Reads the names that have changed, or all names, and updates the channels.
-    async fn announce(&self, reads_all: bool) -> Result<()> {
+    async fn announce(&self) -> Result<()> {
+        let n_gaps = self.n_gaps.load(Ordering::Relaxed);
+        let (roster, n_announced_gaps) = self.announced.lock().clone();
+        let titles = self.new_titles.lock().clone();
         let mut dirty = std::mem::take(&mut *self.dirty.lock());
+        dirty.extend(titles.iter().map(|(_, id)| id.clone()));
+
         let mut found = Vec::new();
-        if reads_all {
+        if n_gaps != n_announced_gaps {
             dirty.extend(self.all.borrow().keys().cloned());
             found = self.list().await?;
         } else {
@@ -280,27 +401,16 @@ impl NameDirectory {
                 .into_iter()
                 .map(|name| (name.name.clone(), Some(name))),
         );
-        self.publish(changes);
+
+        let roster = roster.updated(changes.iter().map(|(id, it)| (id.as_str(), it.as_ref())));
+        *self.announced.lock() = (Arc::clone(&roster), n_gaps);
+        self.new_titles.lock().retain(|it| !titles.contains(it));
+        self.publish(changes, &roster);
         Ok(())
     }
 
-    /// Applies changes to both channels. `None` means that the name is gone.
-    fn publish(&self, changes: BTreeMap<String, Option<PublishedName>>) {
-        // The gateway and IPNS are woken only by a switch, not by each pending version.
-        self.current.send_if_modified(|known| {
-            let mut is_modified = known.is_none();
-            let known = Arc::make_mut(known.get_or_insert_default());
-            for (name, found) in &changes {
-                let current = found.as_ref().and_then(|found| found.current.as_ref());
-                let before = match current {
-                    Some(current) => known.insert(name.clone(), current.clone()),
-                    None => known.remove(name),
-                };
-                is_modified |= before.as_ref() != current;
-            }
-            is_modified
-        });
-
+    /// Applies changes to both channels. `None` means that the folder is gone.
+    fn publish(&self, changes: BTreeMap<String, Option<PublishedName>>, roster: &Roster) {
         self.all.send_modify(|all| {
             for (name, found) in changes {
                 match found {
@@ -309,10 +419,25 @@ impl NameDirectory {
                 };
             }
         });
+
+        let mut current = BTreeMap::new();
+        for (id, folder) in self.all.borrow().iter() {
+            if let Some(mut version) = folder.current.clone() {
+                roster.name_of(id).clone_into(&mut version.name);
+                current.insert(version.name.clone(), version);
+            }
+        }
+
+        // The gateway and IPNS are woken only by a switch, not by each pending version.
+        self.current.send_if_modified(|known| {
+            let is_modified = known.as_deref() != Some(&current);
+            *known = Some(Arc::new(current));
+            is_modified
+        });
     }
 }
 
-/// Returns the names of which a pin is a version, or has a hold.
+/// Returns the IDs of which a pin is a version, or has a hold.
 fn names_of(pin: &Pin) -> BTreeSet<String> {
     let mut names: BTreeSet<String> = pin.version_claims().map(|claim| claim.name).collect();
     for (key, _) in pin.options.owners() {

@@ -4,15 +4,17 @@ use std::sync::{Arc, OnceLock};
 
 use cluster_api::{Error, Result};
 use cluster_types::{
-    DEFAULT_KEEP, Lineage, MAX_KEEP, NameVersion, PeerId, Pin, PinMode, PinOptions, PublishedName,
+    DEFAULT_KEEP, Lineage, MAX_KEEP, NameVersion, PeerId, Pin, PinMode, PinOptions, Title,
     VersionClaim,
 };
+use folders::Folder;
 use futures::future::BoxFuture;
+use peer::Caller;
 use peer::uploads::add::Claimant;
 use peer::writes::{Change, Request};
 use state::consensus::operation;
 
-use super::publisher::Publisher;
+use super::publisher::{FolderId, Publisher, author_of};
 
 /// Maximum number of names. Each peer keeps all versions in memory.
 const MAX_NAMES: usize = 1000;
@@ -36,6 +38,7 @@ impl Publisher {
 /// A version whose content may still be uploading.
 pub(crate) struct Draft {
     publisher: Arc<Publisher>,
+    name: String,
     /// The claim without its number and ID. Its stamp is taken first, so a slow upload overrides no
     /// later request.
     claim: VersionClaim,
@@ -53,6 +56,7 @@ impl Draft {
         name: &str,
         keep: Option<u32>,
         options: &PinOptions,
+        caller: &Caller,
     ) -> Result<Arc<Self>> {
         if let Some(keep) = keep.filter(|keep| !(1..=MAX_KEEP).contains(keep)) {
             return Err(Error::bad_request(format!(
@@ -66,28 +70,40 @@ impl Draft {
             ("pin-update", options.pin_update.is_some()),
         ])?;
 
-        let found = operation(publisher.read(name)).await?;
-        let n_whole = |found: &PublishedName| {
-            let versions = found.versions.iter();
-            versions.filter(|version| !version.is_change()).count()
+        let mut found = operation(publisher.read(name)).await?;
+        let folder = match &found {
+            Some(found) => FolderId::of(found),
+            None => publisher.id_for(name).await?,
         };
-        match &found {
-            None => publisher.check_room_for_name()?,
-            Some(found) if n_whole(found) >= MAX_VERSIONS => {
-                return Err(Error::bad_request(format!(
-                    "{name} has {MAX_VERSIONS} versions, which is the limit; remove one with \
-                     `names rm {name} VERSION`"
-                )));
-            }
-            Some(_) => {}
+        if folder.exists && found.is_none() {
+            // Another request has just created it.
+            found = publisher.directory.get(&folder.id).await?;
+        }
+
+        let versions = found.iter().flat_map(|found| &found.versions);
+        if versions.filter(|version| !version.is_change()).count() >= MAX_VERSIONS {
+            return Err(Error::bad_request(format!(
+                "{name} has {MAX_VERSIONS} versions, which is the limit; remove one with `names rm \
+                 {name} VERSION`"
+            )));
         }
 
         let mut claim = VersionClaim::default();
-        name.clone_into(&mut claim.name);
+        claim.name.clone_from(&folder.id);
         claim.keep = keep
             .or(found.as_ref().map(|found| found.keep))
             .unwrap_or(DEFAULT_KEEP);
         claim.stamp = publisher.stamp_after(found.as_ref());
+
+        let lineage = match &found {
+            Some(found) => {
+                publisher
+                    .lineage_for(found, claim.stamp, keep, caller)
+                    .await?
+            }
+            None if folder.name == folder.id => None,
+            None => Some(first_lineage(publisher, &folder, &claim, caller).await?),
+        };
 
         let earlier = found.as_ref().and_then(|found| {
             let latest = found.versions.iter().max_by_key(|version| version.stamp);
@@ -99,9 +115,8 @@ impl Draft {
         };
         Ok(Arc::new(Self {
             publisher: Arc::clone(publisher),
-            lineage: publisher
-                .lineage_for(found.as_ref(), claim.stamp, keep)
-                .await?,
+            name: folder.name,
+            lineage,
             claim,
             holders: pin.and_then(|pin| pin.allocations).unwrap_or_default(),
             written: OnceLock::new(),
@@ -132,7 +147,15 @@ impl Draft {
         publisher.writer.reader.read_barrier().await?;
         let _turn = publisher.numbering.lock().await;
 
-        let found = publisher.directory.get(&self.claim.name).await?;
+        let id = &self.claim.name;
+        let found = publisher.directory.get(id).await?;
+        if found.is_some() && publisher.directory.name_of(id).await? != self.name {
+            return Err(Error::bad_request(format!(
+                "{} was renamed during the publication; try again",
+                self.name
+            )));
+        }
+
         let claims = found
             .iter()
             .flat_map(|found| &found.versions)
@@ -147,11 +170,12 @@ impl Draft {
         let now = publisher.majority_micros();
         claim.id = now.max(last_id.saturating_add(1)).max(claim.stamp);
         if let Change::Claim(pin, _) = &mut request.change {
-            pin.options.name = format!("{}@{}", claim.name, claim.number);
+            pin.options.name = format!("{}@{}", self.name, claim.number);
         }
 
-        let (pin, version) =
+        let (pin, mut version) =
             operation(publisher.write_whole(claim, request, self.lineage.clone())).await?;
+        version.name.clone_from(&self.name);
         let _ = self.written.set(version);
         Ok(pin)
     }
@@ -161,6 +185,28 @@ impl Claimant for Draft {
     fn write(&self, request: Request) -> BoxFuture<'_, Result<Pin>> {
         Box::pin(self.claim(request))
     }
+}
+
+/// Returns the record of the first version of a name that is not its ID. Only a record can have a
+/// title, and it keeps as many versions as the claim would have.
+async fn first_lineage(
+    publisher: &Publisher,
+    folder: &FolderId,
+    claim: &VersionClaim,
+    caller: &Caller,
+) -> Result<Lineage> {
+    // The holds of a removed folder with this ID must not be merged into the new one.
+    let left = publisher.directory.folder_pins(&folder.id).await?;
+    let mut lineage = Folder::of(&folder.id, &left).replacement(claim.stamp, Some(claim.keep));
+    lineage.parents.clear();
+
+    lineage.born = Some(claim.stamp);
+    lineage.author = author_of(caller);
+    lineage.title = Some(Title {
+        stamp: claim.stamp,
+        name: folder.name.clone(),
+    });
+    Ok(lineage)
 }
 
 /// Fails if a request has one of the options that are marked `true`.

@@ -138,12 +138,13 @@ impl Follower {
     async fn run(&mut self) {
         let interval = self.subscription.interval;
         let mut backoff = Policy::new(FIRST_RETRY.min(interval), interval).start();
-        let mut changes = self.publisher.directory.all.subscribe();
+        let directory = Arc::clone(&self.publisher.directory);
+        let mut changes = directory.all.subscribe();
         self.publisher.sync.synced().await;
 
         loop {
             let name = self.subscription.name.clone();
-            let before = changes.borrow_and_update().get(&name).cloned();
+            let before = directory.pick(&changes.borrow_and_update(), &name).cloned();
 
             let pause = match self.check().await {
                 Ok((outcome, records)) => {
@@ -165,7 +166,7 @@ impl Follower {
 
             // A switch or a rollback changes the outcome, even if the source stays the same.
             let changed = async {
-                let changed = changes.wait_for(|all| all.get(&name) != before.as_ref());
+                let changed = changes.wait_for(|all| directory.pick(all, &name) != before.as_ref());
                 changed.await.is_ok()
             };
             if timeout(pause, changed).await == Ok(false) {
@@ -240,11 +241,7 @@ impl Follower {
         }
 
         let Subscription { name, source, .. } = &self.subscription;
-        operation(
-            self.publisher
-                .rollback(name, Some(&to.id), &Caller::users()),
-        )
-        .await?;
+        operation(self.publisher.claim_again(found, to, &Caller::users())).await?;
         info!(target: "cluster", "{source} has gone back to version {} of {name}", to.version);
         let detail = format!("{} waits for its replicas", to.cid);
         Ok(Outcome::new(FollowState::Pending, detail))
@@ -266,7 +263,7 @@ impl Follower {
 
         // The draft takes its stamp now, so that a slow download overrides no later version.
         let name = self.subscription.name.clone();
-        let draft = Draft::begin(&self.publisher, &name, None, &options).await?;
+        let draft = Draft::begin(&self.publisher, &name, None, &options, &Caller::users()).await?;
 
         let activity = format!("fetching {cid}");
         self.followed.set_activity(&self.subscription, activity);

@@ -24,7 +24,7 @@ impl PublishedNames {
         let Some(directory) = self.directory.upgrade() else {
             return Err(Error::internal("the cluster peer has stopped"));
         };
-        let found = directory.get(name).await?;
+        let found = directory.find(name).await?;
         Ok(found.and_then(|name| name.current))
     }
 

@@ -1,13 +1,13 @@
-//! Writes the claims of published names: new versions, rollbacks, activations and releases.
+//! Writes the claims of published names: new versions, activations and releases.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::{Error, Existing, Result};
+use cluster_api::{Error, Result};
 use cluster_config as config;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    FolderHold, LINEAGE_KEY, Lineage, MAX_KEEP, NameVersion, Party, Pin, PinOptions, PublishedName,
+    FolderHold, LINEAGE_KEY, Lineage, MAX_KEEP, NameVersion, Party, Pin, PublishedName,
     VersionClaim, VersionState, check_published_name,
 };
 use folders::Folder;
@@ -18,7 +18,10 @@ use peer::{Caller, Peer, refuse_follower};
 use placement::Placement;
 use tokio::time::timeout;
 
+use super::bindings::Bindings;
 use super::directory::NameDirectory;
+use super::followed::FollowedNames;
+use super::naming::check_folder_name;
 use super::switcher::Switcher;
 
 /// How long a request waits for a peer that has just started to know the pinset.
@@ -28,13 +31,34 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// meanwhile.
 const MAX_REMOVALS: usize = 4;
 
+/// A folder that exists, or that a request may create.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FolderId {
+    pub(crate) id: String,
+    /// The name in its stored spelling. A new folder needs it as its title, unless it is the ID.
+    pub(crate) name: String,
+    pub(crate) exists: bool,
+}
+
+impl FolderId {
+    /// Describes a folder that was found by its name.
+    pub(crate) fn of(found: &PublishedName) -> Self {
+        Self {
+            id: found.id().to_owned(),
+            name: found.name.clone(),
+            exists: true,
+        }
+    }
+}
+
 /// Changes published names.
 pub struct Publisher {
     config: Arc<config::Cluster>,
     pub(super) sync: Arc<PinsetSync>,
-    placement: Placement,
+    pub(super) placement: Placement,
     pub(super) network: net::SharedNetwork,
     pub directory: Arc<NameDirectory>,
+    pub(crate) bindings: Bindings,
     pub(super) writer: Arc<PinWriter>,
     /// The last stamp of this peer. The lock is never held across an await.
     clock: Mutex<u64>,
@@ -47,13 +71,18 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    pub(crate) fn start(peer: &Peer, directory: &Arc<NameDirectory>) -> Arc<Self> {
+    pub(crate) fn start(
+        peer: &Peer,
+        directory: &Arc<NameDirectory>,
+        followed: &Arc<FollowedNames>,
+    ) -> Arc<Self> {
         let this = Arc::new(Self {
             config: Arc::clone(&peer.config),
             sync: Arc::clone(&peer.sync),
             placement: peer.placement.clone(),
             network: Arc::clone(&peer.network),
             directory: Arc::clone(directory),
+            bindings: Bindings::new(peer, followed),
             writer: Arc::clone(&peer.writer),
             clock: Mutex::new(0),
             numbering: tokio::sync::Mutex::new(()),
@@ -68,16 +97,21 @@ impl Publisher {
     }
 
     /// Reads a name for a write, with all the changes that the other members have acknowledged.
-    pub(super) async fn read(&self, name: &str) -> Result<Option<PublishedName>> {
+    pub(crate) async fn read(&self, name: &str) -> Result<Option<PublishedName>> {
         refuse_follower(&self.config)?;
-        self.catch_up_for(name).await?;
-        self.directory.get(name).await
+        check_folder_name(name)?;
+        self.catch_up().await?;
+        self.directory.find(name).await
     }
 
-    /// Waits for the changes that the reachable members have acknowledged. Refuses an invalid name.
-    pub(crate) async fn catch_up_for(&self, name: &str) -> Result<()> {
-        check_published_name(name).map_err(Error::bad_request)?;
+    /// Like [`Self::catch_up`], and refuses an invalid ID.
+    pub(crate) async fn catch_up_for(&self, id: &str) -> Result<()> {
+        check_published_name(id).map_err(Error::bad_request)?;
+        self.catch_up().await
+    }
 
+    /// Waits for the changes that the reachable members have acknowledged.
+    pub(crate) async fn catch_up(&self) -> Result<()> {
         // If the wait runs out, the calls that follow say what is missing.
         let _ = timeout(SYNC_TIMEOUT, self.sync.synced()).await;
         self.sync.catch_up().await?;
@@ -87,16 +121,25 @@ impl Publisher {
     /// Returns the record of a publication or a rollback, if the name is a folder.
     pub(super) async fn lineage_for(
         &self,
-        found: Option<&PublishedName>,
+        found: &PublishedName,
         stamp: u64,
         keep: Option<u32>,
+        caller: &Caller,
     ) -> Result<Option<Lineage>> {
-        let Some(name) = found.map(|found| &found.name) else {
+        let id = found.id();
+        let folder = Folder::of(id, &self.directory.folder_pins(id).await?);
+        if !folder.is_folder() {
             return Ok(None);
-        };
+        }
 
-        let folder = Folder::of(name, &self.directory.folder_pins(name).await?);
-        Ok(folder.is_folder().then(|| folder.replacement(stamp, keep)))
+        let mut lineage = folder.replacement(stamp, keep);
+        lineage.author = author_of(caller);
+        if keep.is_none() && folder.latest().is_none() {
+            // The first publication is still pending, so the folder does not know its number yet.
+            let pending = found.versions.first().and_then(|it| it.lineage.as_ref());
+            lineage.keep = pending.and_then(|pending| pending.keep);
+        }
+        Ok(Some(lineage))
     }
 
     /// Returns a stamp that is higher than those of a name and of this peer's earlier requests.
@@ -187,101 +230,33 @@ impl Publisher {
         Ok((pin, version))
     }
 
-    /// Claims an existing version again with a new stamp.
-    pub(super) async fn rollback(
+    /// Releases a version that is not current, and returns it with the folder's ID as its name.
+    pub(super) async fn remove_version(
         &self,
-        name: &str,
-        wanted: Option<&str>,
+        found: &PublishedName,
+        wanted: &str,
         caller: &Caller,
     ) -> Result<NameVersion> {
-        let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
-        let version = match wanted {
-            Some(wanted) => found.version(wanted)?,
-            None => found.previous().ok_or_else(|| {
-                Error::bad_request(format!(
-                    "{name} keeps no version before the current one; `names ls {name}` lists the \
-                     versions"
-                ))
-            })?,
-        };
-
-        let (mut claim, options) = self.stored_claim(version)?;
-        claim.stamp = self.stamp_after(Some(&found));
-        claim.keep = found.keep;
-        claim.is_active = false;
-
-        let pin = Pin::with_options(
-            version.cid,
-            PinOptions {
-                pin_update: None,
-                ..options
-            },
-        );
-        let request = Request::claim(claim.party(&pin.cid), pin, Existing::Replace);
-        let request = caller.sign(request);
-        let lineage = self.lineage_for(Some(&found), claim.stamp, None).await?;
-        let (_, version) = self.write_whole(claim, request, lineage).await?;
-        Ok(version)
-    }
-
-    /// Reads the claim of a version from its pin, with the options that it was published with.
-    fn stored_claim(&self, version: &NameVersion) -> Result<(VersionClaim, PinOptions)> {
-        let pin = self.writer.reader.get_local(&version.cid)?;
-        for stored in pin.as_ref().map(Pin::claims).unwrap_or_default() {
-            if let Some(claim) = VersionClaim::of(&stored.party, &version.cid)
-                && version.claims.iter().any(|own| own.is_same_version(&claim))
-            {
-                return Ok((claim, stored.options));
-            }
+        let name = &found.name;
+        let mut removed = found.version(wanted)?.clone();
+        if removed.state == VersionState::Current {
+            return Err(Error::bad_request(format!(
+                "version {} of {name} is current; roll back first, or remove the whole name",
+                removed.version
+            )));
         }
+        found.id().clone_into(&mut removed.name);
 
-        Err(Error::bad_request(format!(
-            "version {} has just been released",
-            version.version
-        )))
-    }
-
-    /// Releases all versions of a name, or one that is not current.
-    pub(super) async fn remove(
-        &self,
-        name: &str,
-        wanted: Option<&str>,
-        caller: &Caller,
-    ) -> Result<Vec<NameVersion>> {
-        let found = self.read(name).await?.ok_or_else(|| unknown_name(name))?;
-        let removed = match wanted {
-            None => found.versions.clone(),
-            Some(wanted) => {
-                let version = found.version(wanted)?;
-                if version.state == VersionState::Current {
-                    return Err(Error::bad_request(format!(
-                        "version {} of {name} is current; roll back first, or remove the whole \
-                         name",
-                        version.version
-                    )));
-                }
-                vec![version.clone()]
-            }
-        };
-
-        let mut left = found.versions;
+        let mut left = removed.clone();
         for _ in 0..MAX_REMOVALS {
-            left.retain(|version| removed.iter().any(|other| other.is_same(version)));
-            if left.is_empty() {
-                if wanted.is_none() {
-                    self.release_holds(name).await?;
-                }
-                return Ok(removed);
-            }
+            self.release(&left, caller).await?;
 
-            // The current version goes last, or the name would point to older ones meanwhile.
-            left.sort_by_key(|version| (version.state == VersionState::Current, version.stamp));
-            for version in &left {
-                self.release(version, caller).await?;
+            let after = self.directory.get(found.id()).await?;
+            let mut versions = after.into_iter().flat_map(|after| after.versions);
+            match versions.find(|version| version.is_same(&removed)) {
+                Some(version) => left = version,
+                None => return Ok(removed),
             }
-
-            let found = self.directory.get(name).await?;
-            left = found.map(|name| name.versions).unwrap_or_default();
         }
 
         Err(Error::internal(format!(
@@ -301,24 +276,22 @@ impl Publisher {
         self.change(caller.sign(request)).await
     }
 
-    /// Lets the history of a removed folder go.
-    async fn release_holds(&self, name: &str) -> Result<()> {
-        let folder = Folder::of(name, &self.directory.folder_pins(name).await?);
-        for (cid, party) in folder.holds(name).into_iter().filter(|_| !folder.exists()) {
-            self.change(Request::new(cid, party, Change::Release))
-                .await?;
-        }
-        Ok(())
-    }
-
     /// Changes a claim, unless its pin is gone.
     pub(crate) async fn change(&self, request: Request) -> Result<()> {
         let cid = request.cid;
         match self.writer.apply(request).await {
-            Err(cause) if !cause.is_not_found() => Err(cause),
-            _ => self.writer.reader.get_submitted(&cid).await.map(drop),
+            Ok(pin) => self.directory.note_titles(&pin),
+            Err(cause) if cause.is_not_found() => {}
+            Err(cause) => return Err(cause),
         }
+        self.writer.reader.get_submitted(&cid).await.map(drop)
     }
+}
+
+/// Returns what a version records about its author.
+pub(crate) fn author_of(caller: &Caller) -> String {
+    let token = caller.token.as_ref();
+    token.map(|token| token.id.clone()).unwrap_or_default()
 }
 
 pub(crate) fn now_micros() -> u64 {
@@ -329,7 +302,7 @@ fn to_micros(time: Time) -> u64 {
     u64::try_from(time.unix_nanos() / 1000).unwrap_or(0)
 }
 
-pub(super) fn unknown_name(name: &str) -> Error {
+pub(crate) fn unknown_name(name: &str) -> Error {
     let message =
         format!("nothing is published under the name {name:?}; `names ls` lists the names");
     Error::absent(message)

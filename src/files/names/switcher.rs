@@ -162,7 +162,8 @@ impl Switcher {
 
         // Another member may have taken the step, or a client may have rolled back or removed the
         // name.
-        let name = self.publisher.read(&planned.name).await?;
+        self.publisher.catch_up().await?;
+        let name = self.publisher.directory.get(&planned.name).await?;
         let versions = name.map(|name| name.versions).unwrap_or_default();
         let Some(version) = versions
             .iter()
