@@ -155,7 +155,7 @@ function acceptRows(places, signal) {
     over(event);
     const place = marked ? places.at(marked) : undefined;
     mark(null);
-    if (place === undefined) return;
+    if (!place) return;
 
     const message = await move(dragged, place).catch(errorText);
     if (message) note(message);

@@ -53,10 +53,13 @@ export function pinMove(pin, to) {
 /**
  * Returns the name that a pinned directory gets as a folder.
  * @param {FilePin} pin
+ * @param {FilePin[]} earlier Its earlier uploads keep their name, which no folder may then have.
  */
-async function freeName(pin) {
+async function freeName(pin, earlier) {
   const taken = new Set((await publishedNames()).map(({ name }) => name.normalize()));
   const base = ownersLabel(pin).trim().replaceAll('/', '_') || 'folder';
+  if (earlier.length) taken.add(base.normalize());
+
   let name = base;
   for (let n = 2; taken.has(name.normalize()); n += 1) name = `${base}-${n}`;
   return name;
@@ -71,7 +74,7 @@ export async function confirmChange(top) {
   const { pin } = top;
   if (!pin) return true;
 
-  const name = await freeName(pin);
+  const name = await freeName(pin, top.earlier);
   const links = await activeLinks();
   const effects = [
     name !== top.name && `It will be called “${name}”.`,
@@ -96,7 +99,7 @@ export async function ensureFolders(items) {
   for (const { top } of items) {
     if (!top.pin) continue;
 
-    top.id = ids.get(top.cid) ?? (await makeFolder(top.pin));
+    top.id = ids.get(top.cid) ?? (await makeFolder(top.pin, top.earlier));
     top.pin = undefined;
     ids.set(top.cid, top.id);
   }
@@ -105,9 +108,10 @@ export async function ensureFolders(items) {
 /**
  * Returns the encoded name of the new folder.
  * @param {FilePin} pin
+ * @param {FilePin[]} earlier
  */
-async function makeFolder(pin) {
-  const name = await freeName(pin);
+async function makeFolder(pin, earlier) {
+  const name = await freeName(pin, earlier);
   await changeTree(pinMove(pin, name), replicationOf(pin));
 
   followMove(`#/files/${pin.cid}`, `#/files/${encodeName(name)}`);

@@ -1,5 +1,5 @@
 // @ts-check
-// Moves items into a folder or to the top, and the dialog that chooses where.
+// Moves items into a folder, and the dialog that chooses where.
 
 import { unpinByName } from './claims.js';
 import { counted, el, errorText, fill, formDialog, named, sure } from './dom.js';
@@ -26,15 +26,13 @@ import { directoryPages, Listing, topPages } from './sources.js';
 const DIALOG_PAGES = 10;
 
 /**
- * Returns whether items can go into a directory, or to the top if it is null. There, only a
- * directory can go, which becomes a folder.
+ * Returns whether items can go into a directory. Null is the top, which takes nothing.
  * @param {Item[]} items
  * @param {Item | null} target
  */
 export function mayMove(items, target) {
   const isThere = items.some((item) => keyOf(ancestorsOf(item).at(-1)) === keyOf(target));
-  const fits = target ? mayEnter(items, target) : items.every(isDirectory);
-  return !isThere && fits && items.every(isMovable);
+  return target !== null && !isThere && items.every(isMovable) && mayEnter(items, target);
 }
 
 /**
@@ -85,11 +83,11 @@ export async function chooseAndMove(items, signal) {
   show(target);
   const title = `Move ${nameOfAll(items)}`;
   const isChosen = await formDialog(title, '', 'Move here', [crumbs, list], async () => {
-    if (!target && !items.every(isDirectory)) throw new Error('A file needs a folder. Open one.');
+    if (!target) throw new Error('Open the folder that it should go into.');
     if (!mayMove(items, target)) throw new Error('It is here already. Open another folder.');
     return 'chosen';
   });
-  if (isChosen) return move(items, target);
+  if (isChosen && target) return move(items, target);
 }
 
 /**
@@ -103,12 +101,12 @@ async function foldersIn(place, signal) {
 }
 
 /**
- * Moves items into a directory, or to the top if it is null. Nothing is overwritten.
+ * Moves items into a directory. Nothing is overwritten.
  * @param {Item[]} items
- * @param {Item | null} target
+ * @param {Item} target
  */
 export async function move(items, target) {
-  const inFolders = [...items.filter((item) => !isAtTop(item)), ...(target ? [target] : [])];
+  const inFolders = [...items.filter((item) => !isAtTop(item)), target];
   if (!(await confirmMove(items, inFolders))) return;
 
   await ensureFolders(inFolders);
@@ -120,12 +118,12 @@ export async function move(items, target) {
   for (const pin of earlier) await unpinByName(pin.cid, pin);
   if (earlier.length) announceChange();
 
-  return `Moved ${nameOfAll(items)} to “${target?.name ?? 'Files'}”. ${endedLinks([changed])}`;
+  return `Moved ${nameOfAll(items)} to “${target.name}”. ${endedLinks([changed])}`;
 }
 
 /**
  * @param {Item} item
- * @param {Item | null} target
+ * @param {Item} target
  * @returns {import('./folders.js').Change[]}
  */
 function moveOf(item, target) {
@@ -133,7 +131,7 @@ function moveOf(item, target) {
   const { pin } = item.top;
   if (pin) return pinMove(pin, pathIn(target, item.name.replaceAll('/', '_')));
 
-  return [{ op: 'move', from: treePath(item), to: target ? pathIn(target, '') : '/' }];
+  return [{ op: 'move', from: treePath(item), to: `${treePath(target)}/` }];
 }
 
 /**

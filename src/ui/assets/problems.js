@@ -84,7 +84,7 @@ async function freeSpace() {
   if (report) return report;
 
   location.hash = '#/pins?order=-size';
-  return 'Nothing was freed. Empty the trash, remove some of these, or raise the limit with “up --storage”.';
+  return 'Nothing was freed. Empty the trash, remove some of these, drop older versions with “versions --drop-older FOLDER”, or raise the limit with “up --storage”.';
 }
 
 /** Returns whether anything was deleted. */

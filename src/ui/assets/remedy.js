@@ -13,7 +13,7 @@ const REMEDIES = {
   lost: { cause: 'The copy was lost.', advice: '“Try again” makes a new one.' },
   peer_unreachable: NO_RESPONSE,
   peer_silent: NO_RESPONSE,
-  no_space: { cause: 'The peer is full.', advice: 'Remove files and free their space, or raise the limit with “up --storage”.' },
+  no_space: { cause: 'The peer is full.', advice: 'Remove files and free their space, drop older versions with “versions --drop-older FOLDER”, or raise the limit with “up --storage”.' },
   daemon_unreachable: { cause: 'The IPFS daemon does not respond.', advice: 'Start it. The cluster then tries again by itself.' },
   disk_failed: { cause: 'A disk of the peer has failed.', advice: 'Repair the disk, or replace the peer.' },
   damaged: { cause: 'The copy is damaged.', advice: 'The peer fetches it again. If nobody else has it, upload it again.' },

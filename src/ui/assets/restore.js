@@ -81,8 +81,10 @@ async function* restoreEach(ids, paths, pins) {
   /** @type {import('./types.js').RestoredItem[]} */
   const items = ids.length ? await post('/trash/restore', ids) : [];
   const earlier = new Set(paths.map(printable));
-  for (const { path, content = 'present', error } of items) {
-    const name = printable(path);
+  for (const [n, { id, path, content = 'present', error }] of items.entries()) {
+    // An item that was not restored has no path.
+    const label = (paths.length === ids.length && paths[n]) || id;
+    const name = printable(error ? label : path);
     yield { pin: { cid: '', name }, content, error, was_expired: false, isElsewhere: !earlier.has(name) };
   }
 

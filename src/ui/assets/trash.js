@@ -58,7 +58,7 @@ export function trash(view) {
   let shown = [];
   let isCut = false;
   const emptyShown = () => emptyTrash(shown, isCut);
-  const empty = may('admin') && action('Empty trash', null, emptyShown, 'danger');
+  const empty = mayUnpin() && action('Empty trash', null, emptyShown, 'danger');
   const undo = may('write') && [restoreButton('hour', '1h'), restoreButton('day', '24h')];
   fill(
     root,
@@ -113,10 +113,7 @@ function cells(item) {
     if (await sure(`Delete “${name}”?`, text, 'Delete')) return deleteForGood([item]);
   };
 
-  const buttons = [action('Restore', null, restoreIt)];
-  if (may(parents.length ? 'write' : 'admin')) {
-    buttons.push(action('Delete', null, deleteIt, 'danger'));
-  }
+  const buttons = [action('Restore', null, restoreIt), action('Delete', null, deleteIt, 'danger')];
   for (const button of buttons) button.ariaLabel = `${button.textContent} ${name}`;
 
   const place = el('div', { class: 'soft' }, el('bdi', {}, `in ${parents.join(' / ')}`));

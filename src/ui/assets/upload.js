@@ -145,7 +145,7 @@ export function upload(selection, name, isWrapped) {
 export function uploadToFolder(selection, directory) {
   const tops = new Set(selection.items.map(({ path }) => path.split('/')[0] ?? ''));
   const title = tops.size === 1 ? [...tops].join() : `${number(tops.size)} items`;
-  enqueue(selection, [{ title, route: `/tree/changes?to=${inQuery(directory)}/&${importQuery({})}`, ...selection }]);
+  enqueue(selection, [{ title, route: `/tree/changes?to=${inQuery(directory)}/&${importQuery({ 'escaped-names': 'true' })}`, ...selection }]);
 }
 
 /** @param {Record<string, string>} others */

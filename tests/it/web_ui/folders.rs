@@ -130,7 +130,7 @@ fn move_with_the_keyboard(session: &mut Session) {
     browser.wait("document.querySelector('.chooser').innerText.includes('Tax Papers ü')");
     browser.tab_to("Move here");
     browser.key("Enter");
-    browser.wait_for("A file needs a folder.");
+    browser.wait_for("Open the folder that it should go into.");
 
     browser.tab_to("Tax Papers ü");
     browser.key("Enter");
