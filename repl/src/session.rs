@@ -9,7 +9,6 @@
 //! [`Session::run_until`] can cancel a line at any `await` and leaves the session usable.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
@@ -18,7 +17,6 @@ use args::table::{App, Run};
 use cluster_client::RestClient;
 use cluster_types::go::time::Time;
 use cluster_types::text::one_line;
-use ctl::folders::remove::Targets;
 use ctl::folders::search;
 use ctl::render::view::{View, excerpt};
 use ctl::until_interrupted;
@@ -27,7 +25,9 @@ use tokio::task::JoinSet;
 use crate::shell::catalog::{self, Action};
 use crate::shell::commands::errors::ErrorGroup;
 use crate::shell::commands::watch::{Watch, WatchArgs};
-use crate::shell::commands::{self, connect, diff, errors, peers, pins, settings, top, why};
+use crate::shell::commands::{
+    self, connect, diff, errors, folders, peers, pins, settings, top, why,
+};
 use crate::shell::destination::Delivery;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::guard::{self, ConfirmPolicy, Confirmer};
@@ -402,6 +402,7 @@ impl Session {
             if has_silent_member {
                 removal::check_independent_of_statuses(run, &stages)?;
             }
+            removal::check_lists_pins(run, &self.host().directory)?;
             let client = &self.host().client;
             Box::pin(removal::check_selection(client, run, &stages, &collected)).await?;
         }
@@ -489,7 +490,7 @@ impl Session {
         let is_rm = catalog::is_rm(words);
         host.directory.apply(&mut run, is_rm);
         if is_rm && !run.args.is_empty() {
-            run.args = remove_paths(host, confirmer, &run, pipe).await?;
+            run.args = folders::remove(host, confirmer, &run, pipe).await?;
             if run.args.is_empty() {
                 return Ok(());
             }
@@ -516,8 +517,11 @@ impl Session {
                 Ok(())
             }
             ["find"] if !search::is_requested(&run.flags) => {
-                pins::find(host, &args, pipe).await?;
+                Box::pin(pins::find(host, &args, pipe)).await?;
                 host.report_omissions(pipe)
+            }
+            ["trash", "empty"] if catalog::is_write(run) => {
+                Box::pin(folders::empty_trash(host, confirmer, run, pipe)).await
             }
             ["errors"] => {
                 errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await?;
@@ -756,33 +760,6 @@ impl Session {
     pub(crate) fn print_error(&self, text: &str) {
         self.screen.print_error(text);
     }
-}
-
-/// Removes the arguments of `rm` that are paths in folders, and returns the others.
-async fn remove_paths(
-    host: &mut Host,
-    confirmer: Confirmer<'_>,
-    run: &Run,
-    pipe: &mut Pipe,
-) -> Result<Vec<OsString>, CommandError> {
-    let Targets { paths, pins } = Box::pin(Targets::of(&host.client, run)).await?;
-    if paths.is_empty() {
-        return Ok(pins);
-    }
-
-    let run = Run {
-        path: vec!["rm"],
-        globals: Default::default(),
-        flags: run.flags.clone(),
-        args: paths,
-        kinds: run.kinds,
-    };
-    let names = host.cache.snapshot().names;
-    confirmer
-        .confirm_command(&host.client, &run, &names)
-        .await?;
-    Box::pin(commands::ctl::run(host, confirmer.screen, &run, pipe)).await?;
-    Ok(pins)
 }
 
 /// Formats the duration of a command, for example `took 12 ms`.

@@ -216,6 +216,21 @@ async fn failed_lines_change_no_file_and_start_no_program() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deletions_for_good_need_a_confirmation_and_no_stage() {
+    for (line, code, expected) in [
+        ("versions --drop-older papers", 1, "papers but the latest"),
+        ("trash empty | head 1", 2, "is ambiguous"),
+        ("trash empty | grep tmp", 2, "would hide what it deletes"),
+    ] {
+        let (mut session, memory) = fake_session(&FakeCluster::new());
+        assert_eq!(session.run(line).await, Some(code), "{line}");
+
+        let printed = contents(&memory);
+        assert!(printed.contains(expected), "{line}: {printed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn errors_and_peers_follow_the_health_summary() {
     let cluster = FakeCluster::new();
     let (mut session, memory) = fake_session(&cluster);

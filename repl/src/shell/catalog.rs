@@ -155,8 +155,8 @@ that status. With --until TEXT, it ends when the output contains the text.
         command(
             "find",
             "TEXT...",
-            "Search pins by part of their name, metadata or CID",
-            "",
+            "Search the names in folders, and the pins",
+            "\nA pin matches by part of its name, metadata or CID. \"| each\" gets only the pins.\n",
             search::flags(),
         ).taking(&[Argument::Cid]),
         command(
@@ -303,6 +303,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
                 "add" | "rm" | "update" | "edit" | "move" | "restore" | "forget"
             ]
             | ["pin", "import" | "release" | "hand-over"]
+            | ["trash", "restore" | "empty"]
             | ["orphans", "rm"]
             | ["recover"]
             | [
@@ -321,22 +322,27 @@ pub(crate) fn writes(path: &[&str]) -> bool {
 
 /// Returns whether a command with its arguments and flags modifies the cluster.
 pub(crate) fn is_write(run: &Run) -> bool {
-    (writes(&run.path) || (run.path == ["errors"] && !run.args.is_empty()))
-        && !run.flags.bool(DRY_RUN)
+    let writes = match run.path[..] {
+        ["errors"] => !run.args.is_empty(),
+        ["versions"] => run.flags.bool("drop-older"),
+        _ => writes(&run.path),
+    };
+    writes && !run.flags.bool(DRY_RUN)
 }
 
 /// Returns whether a command removes something, now or through an expiry time.
 pub(crate) fn removes(run: &Run) -> bool {
     let removes = match run.path[..] {
         [_, "rm" | "forget" | "release" | "revoke" | "prune" | "gc"] => true,
+        ["trash", "empty"] | ["versions"] => true,
         ["pin", "edit"] => !matches!(run.flags.string("expire-in"), "" | "never"),
         _ => false,
     };
     removes && is_write(run)
 }
 
-/// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because
-/// `errors retry` writes.
+/// Returns whether the shell adds `--dry-run` to a command. This includes `errors` and `versions`,
+/// because `errors retry` and `versions --drop-older` write.
 pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
     // So have `pin import`, `pin release`, `pin hand-over` and `archive prune`. The other `archive`
@@ -345,7 +351,7 @@ pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
         path,
         ["rebalance"] | ["pin", "import" | "release" | "hand-over"] | ["archive", ..]
     );
-    (writes(path) && !is_excepted) || path == ["errors"]
+    (writes(path) && !is_excepted) || matches!(path, ["errors" | "versions"])
 }
 
 /// Returns whether the shell runs a command of ctl once for each argument.
@@ -369,7 +375,11 @@ pub(crate) fn check_arity(app: &App, run: &Run) -> Result<(), String> {
 pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let mut texts: Vec<String> = words.iter().map(Word::to_string).collect();
     let is_rm = is_rm(words);
-    if let Some(path) = texts.first().and_then(|name| ctl::shortcuts::alias(name)) {
+    let is_gc = texts.first().is_some_and(|name| name == "gc");
+
+    // `du PATH` stands for no other command, so ctl expands that shortcut itself.
+    let shortcut = texts.first().filter(|name| *name != "du");
+    if let Some(path) = shortcut.and_then(|name| ctl::shortcuts::alias(name)) {
         texts.splice(..1, path.map(str::to_owned));
     }
 
@@ -416,13 +426,17 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     }
 
     match parse_arguments(flags, &path, rest) {
-        Ok((flags, args)) => Ok(Action::Run(Box::new(Run {
-            path,
-            globals: Values::default(),
-            flags,
-            args,
-            kinds: command.kinds,
-        }))),
+        Ok((mut flags, args)) => {
+            // Unlike `ipfs gc`, the shortcut also deletes the removed folders.
+            flags.is_shortcut = is_gc;
+            Ok(Action::Run(Box::new(Run {
+                path,
+                globals: Values::default(),
+                flags,
+                args,
+                kinds: command.kinds,
+            })))
+        }
         Err(Stop::Empty(reason)) => Err(reason),
         Err(Stop::Help) if is_rm => Ok(help_on(&["rm"])),
         Err(Stop::Help) => Ok(help_on(&path)),
@@ -564,6 +578,8 @@ mod tests {
             ("? pin", "help pin"),
             ("rm a b", "pin rm [\"a\", \"b\"]"),
             ("gc", "ipfs gc []"),
+            ("du papers", "du [\"papers\"]"),
+            ("trash", "trash ls []"),
             ("help pin add", "help pin add"),
             ("pin add --help", "help pin add"),
             ("pins where name~-x", "pins [\"where\", \"name~-x\"]"),

@@ -11,6 +11,7 @@ use ctl::render::view::truncate_middle;
 use crate::shell::cache::CacheSnapshot;
 use crate::shell::catalog;
 use crate::shell::filter::FIELDS;
+use crate::shell::listing::Listed;
 use crate::shell::local_paths::LOCAL_FLAGS;
 use crate::shell::local_paths::with_home;
 use crate::shell::parse::{Word, unquote};
@@ -39,8 +40,8 @@ pub(crate) struct Completions {
     pub(crate) files: bool,
     /// Whether the candidates depend on the cached pins or peers.
     pub(crate) uses_cache: bool,
-    /// The kind of argument for which the peer has [further candidates](super::listing).
-    pub(crate) listed: Option<Argument>,
+    /// The kind of word for which the peer has [further candidates](super::listing).
+    pub(crate) listed: Option<Listed>,
 }
 
 /// The command being typed, split into its finished words and the partial word at the cursor.
@@ -286,18 +287,21 @@ fn arguments(
         Argument::Local | Argument::Locals => completions.files = true,
         Argument::Pin => {
             pins(completions, last, context);
-            completions.listed = Some(Argument::Published);
+            completions.listed = Some(Listed::Published);
         }
         Argument::Unpinned if path == ["rm"] => {
             pins(completions, last, context);
-            completions.listed = Some(Argument::Content);
+            completions.listed = Some(Listed::Content);
         }
         Argument::Unpinned | Argument::Cid => pins(completions, last, context),
         Argument::Target if last.starts_with(['.', '~']) => completions.files = true,
-        Argument::Target => completions.listed = Some(Argument::Content),
-        Argument::Content | Argument::Removed | Argument::Published | Argument::Token => {
-            completions.listed = Some(kind);
+        Argument::Target | Argument::Content => completions.listed = Some(Listed::Content),
+        Argument::Removed if path.first() == Some(&"trash") => {
+            completions.listed = Some(Listed::Trash);
         }
+        Argument::Removed => completions.listed = Some(Listed::Removed),
+        Argument::Published => completions.listed = Some(Listed::Published),
+        Argument::Token => completions.listed = Some(Listed::Token),
         Argument::Peer => peer_ids(completions, last, context),
         Argument::PeerName => {
             // A peer can choose a name that a command would take for an option.

@@ -29,7 +29,7 @@ impl Directory {
         let is_address = ["/ipfs/", "/ipns/", "ipfs://", "ipns://"]
             .iter()
             .any(|prefix| path.starts_with(prefix));
-        if path.is_empty() || is_address || parse_cid(first).is_ok() || first.contains('…') {
+        if path.is_empty() || is_address || parse_cid(first).is_ok() || is_abbreviation(first) {
             return path.to_owned();
         }
 
@@ -80,19 +80,33 @@ impl Directory {
             let is_stored = match Argument::at(run.kinds, n) {
                 Some(Argument::Content) => true,
                 Some(Argument::Target) => n + 1 == n_args,
+                Some(Argument::Removed) => run.path[0] == "trash" && !is_trash_id(&path),
                 // As in other shells, `rm ..` must not remove the enclosing directory.
                 _ => is_rm && !matches!(last, Some("." | "..")),
             };
             if is_stored {
-                *arg = self.join(&path).into();
+                let joined = self.join(&path);
+                *arg = if joined.is_empty() { "/" } else { &joined }.into();
             }
         }
 
-        // `ls /` and `ls ..` can lead to the top.
-        if run.path == ["ls"] && run.args == [""] {
+        // `ls /` and `ls ..` can lead to the top, which peers without folders list too.
+        if run.path == ["ls"] && run.args == ["/"] {
             run.args.clear();
         }
     }
+}
+
+/// Returns whether a word has the form of an ID in the trash: a letter and 18 hexadecimal digits.
+fn is_trash_id(word: &str) -> bool {
+    let digits = word.strip_prefix(|c: char| c.is_ascii_lowercase());
+    digits.is_some_and(|digits| digits.len() == 18 && digits.chars().all(|c| c.is_ascii_hexdigit()))
+}
+
+/// Returns whether a name has the form of a CID that a table has shortened.
+fn is_abbreviation(name: &str) -> bool {
+    let is_part = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric());
+    name.contains('…') && name.split('…').all(is_part)
 }
 
 /// Runs the `cd` command.
@@ -119,6 +133,30 @@ pub(crate) async fn change(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> C
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shell::catalog::{self, Action};
+    use crate::shell::parse::Word;
+
+    #[test]
+    fn stored_paths_start_in_the_directory_and_ids_do_not() {
+        let id = "e0123456789abcdef01";
+        let directory = Directory("Urlaub München".to_owned());
+        for (line, expected) in [
+            ("du .", "Urlaub München/."),
+            ("mv a /", "Urlaub München/a|/"),
+            ("rm -r .. /papers", "..|papers"),
+            ("trash empty a.txt", "Urlaub München/a.txt"),
+            (&format!("trash restore {id}"), id),
+            ("pin restore a.txt", "a.txt"),
+        ] {
+            let words: Vec<Word> = line.split(' ').map(Word::bare).collect();
+            let Ok(Action::Run(mut run)) = catalog::resolve(&catalog::app(), &words) else {
+                panic!("{line}");
+            };
+
+            directory.apply(&mut run, catalog::is_rm(&words));
+            assert_eq!(run.args.join(OsStr::new("|")), expected, "{line}");
+        }
+    }
 
     #[test]
     fn paths_are_joined_as_in_a_file_system() {
@@ -134,6 +172,8 @@ mod tests {
             ("/", ""),
             ("", ""),
             (cid, cid),
+            ("QmZULk…FLiXEN/a", "QmZULk…FLiXEN/a"),
+            ("Wait for it…", "papers/2027/Wait for it…"),
         ] {
             assert_eq!(directory.join(path), expected, "{path}");
         }

@@ -12,7 +12,7 @@ use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
 use crate::shell::screen::Screen;
 
-/// Maximum number of pins that a question names.
+/// Maximum number of pins or folders that a question names.
 const MAX_NAMED: usize = 20;
 
 /// Checks that required arguments are present and that CID arguments are valid.
@@ -109,6 +109,13 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             "Remove {} from all versions, which cannot be undone",
             counted(run.args.len(), "path", "paths")
         )),
+        ["versions"] if run.flags.bool("drop-older") => {
+            let folder = run.args.first()?.to_string_lossy();
+            Some(format!(
+                "Delete all versions of {} but the latest, which cannot be undone",
+                excerpt(folder.trim_end_matches('/'), 64)
+            ))
+        }
         ["pin", "restore"] if run.flags.is_set("since") => {
             let since = excerpt(run.flags.string("since"), 40);
             Some(format!(
@@ -126,11 +133,7 @@ fn question(run: &Run, names: &Names) -> Option<String> {
             Some(format!("End all pins of {}", excerpt(&owner, 64)))
         }
         ["names", "rm"] if run.args.len() == 1 => {
-            let name = run.args[0].to_string_lossy();
-            Some(format!(
-                "Remove the name {} and release all its versions",
-                excerpt(&name, 64)
-            ))
+            Some(folder_question(&[run.args[0].to_string_lossy().into()]))
         }
         ["orphans", "rm"] if run.args.is_empty() => Some(format!("Unpin all orphans on {whose}")),
         ["recover" | "sync"] if run.args.is_empty() => {
@@ -149,11 +152,26 @@ fn question(run: &Run, names: &Names) -> Option<String> {
         ["health", "assume-synced"] => {
             Some("Treat the pinset of the contacted peer as complete".to_owned())
         }
+        ["ipfs", "gc"] if run.flags.is_shortcut && !local => {
+            Some("Delete the removed folders, and all unpinned content on every peer".to_owned())
+        }
         ["ipfs", "gc"] => Some(format!(
             "Delete all unpinned content from the IPFS repository of {whose}"
         )),
         _ => None,
     }
+}
+
+/// Returns the question before whole folders are removed.
+pub(crate) fn folder_question(names: &[String]) -> String {
+    let shown = names.iter().take(MAX_NAMED).map(|name| excerpt(name, 64));
+    let mut list = shown.collect::<Vec<_>>().join(", ");
+    if names.len() > MAX_NAMED {
+        list.push_str(&format!(" and {} more", names.len() - MAX_NAMED));
+    }
+
+    let folders = counted(names.len(), "folder", "folders");
+    format!("Move {folders} with all versions to the trash: {list}")
 }
 
 /// How confirmation questions are answered.

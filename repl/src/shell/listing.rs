@@ -4,10 +4,10 @@
 use std::ffi::OsStr;
 use std::time::Duration;
 
-use args::table::Argument;
 use cluster_client::RestClient;
+use cluster_types::spellings::composed;
 use cluster_types::text::is_control;
-use cluster_types::{FileKind, FilePin, PinQuery};
+use cluster_types::{FileKind, FilePin, PinQuery, TrashKind};
 use ctl::answer::{Answer, Sink, Wants};
 use ctl::escape::quote;
 use ctl::lookup::{labels, names};
@@ -21,11 +21,26 @@ use crate::shell::parse::unquote;
 /// How long the peer may take. It is short because the user is waiting.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+/// What the peer is asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listed {
+    /// Folders, pins, and the paths in both.
+    Content,
+    /// Folders and sites.
+    Published,
+    /// Removed pins and folders.
+    Removed,
+    /// The paths of all items in the trash.
+    Trash,
+    /// The tokens that are not revoked.
+    Token,
+}
+
 /// Returns the candidates for a partial word, each as display text and inserted text. Whatever the
 /// peer refuses or does not send in time is not offered.
 pub(crate) async fn candidates(
     client: &RestClient,
-    kind: Argument,
+    kind: Listed,
     word: &str,
     directory: &Directory,
 ) -> Vec<(String, String)> {
@@ -34,7 +49,8 @@ pub(crate) async fn candidates(
     // The peer is asked for paths from the top, and the user gets them as they were typed.
     let name_at = typed.rfind('/').map_or(0, |at| at + 1);
     let (typed_parent, start) = typed.split_at(name_at);
-    let parent = if kind == Argument::Content && !directory.as_str().is_empty() {
+    let is_joined = !directory.as_str().is_empty() || typed.starts_with('/');
+    let parent = if matches!(kind, Listed::Content | Listed::Trash) && is_joined {
         directory.join(if name_at == 0 { "./" } else { typed_parent })
     } else {
         typed_parent.to_owned()
@@ -48,7 +64,11 @@ pub(crate) async fn candidates(
     )
     .await;
 
-    found.retain(|name| name.starts_with(&wanted) && !name.contains(is_control));
+    let is_offered = |name: &String| {
+        let rest = name.strip_prefix(&parent);
+        rest.is_some_and(|rest| begins(rest, start)) && !name.contains(is_control)
+    };
+    found.retain(is_offered);
     for name in &mut found {
         name.replace_range(..parent.len(), typed_parent);
     }
@@ -63,16 +83,21 @@ pub(crate) async fn candidates(
         let word = format!(
             "{}{}",
             quote(&name),
-            if kind == Argument::Content { "" } else { " " }
+            if kind == Listed::Content { "" } else { " " }
         );
         (name, word)
     };
     found.into_iter().map(candidate).collect()
 }
 
+/// Returns whether a name begins with a text, in any Unicode form.
+fn begins(name: &str, start: &str) -> bool {
+    composed(name).starts_with(&*composed(start))
+}
+
 /// Adds candidates to `found` as they arrive, so that a timeout keeps the earlier ones.
-async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut Vec<String>) {
-    if kind == Argument::Token {
+async fn collect(client: &RestClient, kind: Listed, typed: &str, found: &mut Vec<String>) {
+    if kind == Listed::Token {
         let tokens = client.tokens().await.unwrap_or_default();
         let valid = tokens
             .into_iter()
@@ -81,17 +106,19 @@ async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut V
         return;
     }
 
-    if kind != Argument::Removed && !typed.contains('/') {
+    if matches!(kind, Listed::Removed | Listed::Trash) {
+        removed_items(client, kind, typed, found).await;
+    } else if !typed.contains('/') {
         let published = client.published_names().await.unwrap_or_default();
         found.extend(published.into_iter().map(|published| published.name));
     }
 
     let pins = match kind {
-        Argument::Removed => client
+        Listed::Removed => client
             .removed_files(None)
             .map_ok(labels::of_removed)
             .boxed(),
-        Argument::Content => {
+        Listed::Content => {
             entries(client, typed, found).await;
             let query = PinQuery {
                 text: typed.to_owned(),
@@ -113,10 +140,24 @@ async fn collect(client: &RestClient, kind: Argument, typed: &str, found: &mut V
 
     let mut names = pins
         .filter_map(|pin| future::ready(pin.ok()))
+        .filter(|found| future::ready(!labels::is_only_for_folders(&found.pin)))
         .flat_map(words)
         .take(MAX_SHOWN);
     while let Some(name) = names.next().await {
         found.push(name);
+    }
+}
+
+/// Adds the paths in the trash that begin with `typed`. For `pin restore`, only those of folders.
+async fn removed_items(client: &RestClient, kind: Listed, typed: &str, found: &mut Vec<String>) {
+    let mut items = client.trash_list("");
+    while let Some(Ok(item)) = items.next().await
+        && found.len() < MAX_SHOWN
+    {
+        let is_wanted = kind == Listed::Trash || item.kind == TrashKind::Folder;
+        if is_wanted && !item.path.is_empty() && begins(&item.path, typed) {
+            found.push(item.path);
+        }
     }
 }
 
@@ -136,7 +177,7 @@ async fn entries(client: &RestClient, typed: &str, found: &mut Vec<String>) {
     while let Some(Ok(entry)) = entries.next().await
         && found.len() < MAX_SHOWN
     {
-        if entry.name.starts_with(start) {
+        if begins(&entry.name, start) {
             let slash = if entry.kind == FileKind::Directory {
                 "/"
             } else {

@@ -9,14 +9,14 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use args::exit::{self, Failure};
-use args::table::{App, Argument, Flag, Kind};
+use args::table::{App, Flag, Kind};
 use cluster_client::RestClient;
 use ctl::{DialerOf, connect};
 
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
 use crate::shell::completion::{self, Context, typed};
 use crate::shell::directory::Directory;
-use crate::shell::listing;
+use crate::shell::listing::{self, Listed};
 use crate::shell::parse::unquote;
 
 /// Timeout for connecting to the peer, and again for querying it. It is short because the user is
@@ -24,7 +24,7 @@ use crate::shell::parse::unquote;
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Requests the candidates for a partial argument from the peer that the global flags select.
-type Listed<'a> = &'a dyn Fn(Vec<OsString>, Argument, &str) -> Vec<(String, String)>;
+type Lister<'a> = &'a dyn Fn(Vec<OsString>, Listed, &str) -> Vec<(String, String)>;
 
 /// Prints the completions for `line`, which starts with the program name. Each output line has a
 /// candidate, optionally followed by a tab and a description. Exit code 1 tells the script to
@@ -70,7 +70,7 @@ fn offers(
     app: &App,
     line: &str,
     snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapshot,
-    listed: Listed<'_>,
+    listed: Lister<'_>,
 ) -> Option<Vec<(String, String)>> {
     let typed = typed(line);
 

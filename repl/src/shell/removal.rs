@@ -11,11 +11,13 @@ use cluster_types::{
 };
 use ctl::answer::{Cell, Rows};
 use ctl::escape::quote;
+use ctl::folders::search;
 use ctl::lookup::labels;
 use ctl::pinset::owners;
 use ctl::render::view::View;
 use regex::Regex;
 
+use crate::shell::directory::Directory;
 use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;
@@ -145,6 +147,23 @@ impl<'a> OwnerSelection<'a> {
     }
 }
 
+/// Fails if a command lists files. Their CIDs may be those of unrelated pins.
+pub(crate) fn check_lists_pins(run: &Run, directory: &Directory) -> CommandResult {
+    let name = run.path.join(" ");
+    let listing = match (&run.path[..], run.args.first()) {
+        (["ls" | "du"], Some(path)) => format!("{name} {path:?}"),
+        (["ls"], None) if run.flags.bool("recursive") || !directory.as_str().is_empty() => name,
+        (["find"], _) if search::is_requested(&run.flags) => name,
+        (["versions"] | ["trash", _], _) => name,
+        _ => return Ok(()),
+    };
+
+    Err(CommandError::Usage(format!(
+        "{listing} lists content and not pins, so nothing was removed. A pin is removed as a \
+         whole, with \"pin rm NAME\""
+    )))
+}
+
 /// Checks the `cids` that a command and its stages have selected for a removal.
 pub(crate) async fn check_selection(
     client: &RestClient,
@@ -152,15 +171,6 @@ pub(crate) async fn check_selection(
     stages: &[Vec<Word>],
     cids: &[String],
 ) -> CommandResult {
-    if run.path == ["ls"]
-        && let Some(listed) = run.args.first()
-    {
-        return Err(CommandError::Usage(format!(
-            "ls {listed:?} lists content and not pins, so nothing was removed. A pin is removed \
-             as a whole, with \"pin rm NAME\""
-        )));
-    }
-
     check_filters(run).map_err(CommandError::Usage)?;
     for stage in stages {
         check_habits(stage).map_err(CommandError::Usage)?;

@@ -37,7 +37,8 @@ pub(crate) async fn run(
     } else {
         (host.client.clone(), None)
     };
-    if catalog::writes(&run.path) {
+    let writes = catalog::writes(&run.path) || catalog::is_write(run);
+    if writes {
         host.cache.invalidate();
     }
 
@@ -83,7 +84,7 @@ pub(crate) async fn run(
         result?;
     }
 
-    if pipe.n_printed == 0 && !catalog::writes(&run.path) {
+    if pipe.n_printed == 0 && !writes {
         pipe.note("nothing");
     }
     Ok(())

@@ -5,6 +5,7 @@ pub(crate) mod connect;
 pub(crate) mod ctl;
 pub(crate) mod diff;
 pub(crate) mod errors;
+pub(crate) mod folders;
 pub(crate) mod peers;
 pub(crate) mod pins;
 mod refresh_trigger;

@@ -10,7 +10,9 @@ use cluster_types::{Cid, Claim, FilePin, Metric, PinEdit, PinQuery, WhyPeer, par
 use ctl::answer::{Answer, Sink as _};
 use ctl::cluster::summary::unavailable_pins_message;
 use ctl::escape::clean;
+use ctl::folders::search;
 use ctl::lookup::labels;
+use ctl::output::Output;
 use ctl::output::format::{Lines, Text};
 use ctl::render::view::{Names, excerpt};
 use futures::{Stream, StreamExt as _, stream};
@@ -442,11 +444,16 @@ pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> Com
         return show_pin(found, pipe);
     }
 
+    // `each` takes CIDs for pins, and that of a file in a folder may be an unrelated pin's.
+    let hides_versions = pipe.collected.is_some()
+        || search::in_folders(&client, &text, &mut Output::to(pipe)).await?;
+    let is_shown = |found: &FilePin| !hides_versions || !labels::is_only_for_folders(&found.pin);
+
     let query = PinQuery {
         text,
         ..PinQuery::default()
     };
-    print_query_result(host, labels::pins(&client, &query), pipe, &|_| true).await
+    print_query_result(host, labels::pins(&client, &query), pipe, &is_shown).await
 }
 
 /// Waits until the metrics have expired for the offline peers that the pin is allocated to. Until
