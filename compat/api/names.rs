@@ -1,9 +1,11 @@
 //! The operations on published names.
 
+use std::sync::{Arc, OnceLock};
+
 use async_trait::async_trait;
 use cluster_types::{
-    AddParams, ChangedFolder, FolderMoment, FolderRequest, ImportOptions, NameVersion, PathVersion,
-    Pin, PublishedName, RemovedPath,
+    AddParams, ChangedFolder, Cid, FolderMoment, FolderRequest, ImportOptions, NameVersion,
+    PathVersion, Pin, PublishedName, RemovedPath,
 };
 
 use super::{Result, Upload};
@@ -27,6 +29,9 @@ pub struct FolderUpload {
     pub options: ImportOptions,
     /// The files.
     pub files: Box<dyn Upload>,
+    /// Receives the CID of the first entry that is imported. A look at the folder could not tell
+    /// it, because another request may have replaced the file by then.
+    pub first_cid: Arc<OnceLock<Cid>>,
 }
 
 impl FolderUpload {
@@ -36,6 +41,7 @@ impl FolderUpload {
             params,
             options,
             files,
+            first_cid: Arc::default(),
         }
     }
 }
@@ -62,7 +68,8 @@ pub trait NameApi: Send + Sync {
     /// ID or a CID, and defaults to [`PublishedName::previous`].
     async fn rollback(&self, name: &str, version: Option<&str>) -> Result<NameVersion>;
 
-    /// Releases all versions of a name, or one that is not current, and returns them.
+    /// Moves a folder or site to the trash, or releases one version that is not current. Returns
+    /// the versions.
     async fn remove(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>>;
 
     /// Applies changes to a folder as one version, or changes nothing. The first change creates the

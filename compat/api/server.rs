@@ -273,6 +273,10 @@ impl Server {
 /// API and the pinning service.
 const FIRST_ADDED: &str = "/openapi.json";
 
+/// The start of the REST API's paths that name files. Such a path is never cleaned or redirected,
+/// because a final slash has a meaning, and a write must not get another target.
+pub(crate) const FOLDERS_PREFIX: &[u8] = b"/folders/";
+
 /// Builds the handler for `site` with all middleware except the access log.
 fn handler<E: Copy + Send + Sync>(
     config: &HttpApi,
@@ -306,6 +310,7 @@ fn handler<E: Copy + Send + Sync>(
     let added = Arc::new(AddedRoutes::new(site.routes, first_added));
     let router = Router {
         mux: Mux::new(routes).with_additions_from(first_added),
+        serves_folders: matches!(site.facility, Facility::RestApi),
         answer: site.answer,
         document: site.document,
         custom,
@@ -438,6 +443,7 @@ fn custom_headers(config: &HttpApi) -> Vec<(HeaderName, HeaderValue)> {
 
 struct Router<E> {
     mux: Mux<E>,
+    serves_folders: bool,
     answer: Answer<E>,
     document: Document,
     custom: Arc<[(HeaderName, HeaderValue)]>,
@@ -447,14 +453,13 @@ struct Router<E> {
 
 impl<E: Copy> Router<E> {
     fn route(&self, request: Request) -> BoxFuture<'static, Response> {
-        if let Some(redirect) = mux::redirect_of(&request) {
+        let path = mux::decoded_path(request.uri());
+        let is_literal = self.serves_folders && path.starts_with(FOLDERS_PREFIX);
+        if !is_literal && let Some(redirect) = mux::redirect_of(&request) {
             return async { redirect }.boxed();
         }
 
-        let (endpoint, params) = match self
-            .mux
-            .find(request.method(), &mux::decoded_path(request.uri()))
-        {
+        let (endpoint, params) = match self.mux.find(request.method(), &path) {
             Found::Route(endpoint, params) => (*endpoint, params),
             Found::NotFound => {
                 let status = StatusCode::NOT_FOUND;

@@ -1,13 +1,13 @@
 //! The [`RestClient`] methods for folders.
 
 use cluster_api::Upload;
-use cluster_types::go::json;
 use cluster_types::go::query::Query;
 use cluster_types::{ChangedFolder, FolderMoment, FolderRequest, PathVersion};
 use http::Method;
 
 use super::names::path;
-use super::request::{Payload, no_document};
+use super::request::no_document;
+use super::tree::{changes_request, path_query, set_expect_and_keep};
 use super::{RestClient, Result};
 
 impl RestClient {
@@ -19,24 +19,8 @@ impl RestClient {
         request: &FolderRequest,
         upload: Option<(Query, Box<dyn Upload>)>,
     ) -> Result<ChangedFolder> {
-        let changes = json::to_vec(&request.changes);
-        let (mut query, payload) = match upload {
-            Some((mut query, files)) => {
-                query.set("changes", String::from_utf8_lossy(&changes));
-                (query, Payload::Files(files))
-            }
-            None => (Query::parse(""), Payload::Document(changes)),
-        };
-
-        for (key, value) in request.options.to_query().iter() {
-            query.set(key, value);
-        }
-        if let Some(expect) = &request.expect {
-            query.set("expect", expect);
-        }
-        if let Some(keep) = request.keep {
-            query.set("keep", keep.to_string());
-        }
+        let (mut query, payload) = changes_request(&request.changes, &request.options, upload);
+        set_expect_and_keep(&mut query, request.expect.as_deref(), request.keep);
 
         let target = format!("{}/changes?{}", path(name)?, query.encode());
         let changed = self.optional(Method::POST, &target, payload).await?;
@@ -51,13 +35,7 @@ impl RestClient {
         below: &str,
         moment: Option<FolderMoment>,
     ) -> Result<Vec<PathVersion>> {
-        let mut query = Query::parse("");
-        query.set("path", below);
-        if let Some(moment) = moment {
-            query.set("at", moment.to_string());
-        }
-
-        let target = format!("{}/history?{}", path(name)?, query.encode());
+        let target = format!("{}/history?{}", path(name)?, path_query(below, moment));
         self.document(Method::GET, &target).await
     }
 
@@ -68,11 +46,8 @@ impl RestClient {
         below: &str,
         is_recursive: bool,
     ) -> Result<ChangedFolder> {
-        let mut query = Query::parse("");
-        query.set("path", below);
-        query.set("recursive", is_recursive.to_string());
-
-        let target = format!("{}/history?{}", path(name)?, query.encode());
+        let query = path_query(below, None);
+        let target = format!("{}/history?{query}&recursive={is_recursive}", path(name)?);
         self.document(Method::DELETE, &target).await
     }
 }

@@ -5,8 +5,8 @@
 //!                                         upload ──► multipart body
 //! ```
 //!
-//! - Each request uses a new connection, which is closed when the response is dropped. There is no
-//!   pooling.
+//! - Requests that follow each other closely share a connection. A response that is dropped before
+//!   its end closes the connection.
 //! - Endpoints are tried in order, once each. The client fails over only if it got no HTTP
 //!   response; any response, even a 5xx, is final.
 //! - A failure without a response has [`Error::code`] 0 and a message in Go's format,
@@ -36,6 +36,7 @@ mod shares;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod tree;
 mod upload;
 mod url;
 mod usage;

@@ -1,9 +1,12 @@
 //! The [`RestClient`] methods for published names.
 
 use cluster_api::Upload;
-use cluster_types::go::query::{Query, escape};
+use cluster_types::go::query::{Query, escape, path_escape_raw};
+use cluster_types::go::quote::quote;
 use cluster_types::go::time::Duration;
-use cluster_types::{Cid, CreatedToken, NameVersion, PublishedName, check_published_name};
+use cluster_types::{
+    Cid, CreatedToken, MAX_NAME_BYTES, NameVersion, PublishedName, byte_text, excerpt,
+};
 use http::Method;
 
 use super::request::{Payload, no_document};
@@ -23,13 +26,10 @@ impl RestClient {
     /// Returns the CID to which a name points, or `None` if the text is not a published name. For a
     /// folder, that is the version with the latest changes.
     pub async fn current_version(&self, name: &str) -> Result<Option<Cid>> {
-        if check_published_name(name).is_err() {
-            return Ok(None);
-        }
-
         let published = match self.published_name(name).await {
-            // A Go peer, which knows no names, responds with 404 too.
-            Err(error) if error.code == 404 => return Ok(None),
+            // A Go peer, which knows no names, responds with 404 too. Text that cannot be a name
+            // gets 400.
+            Err(error) if matches!(error.code, 400 | 404) => return Ok(None),
             published => published?,
         };
         let Some(version) = published.latest.or(published.current) else {
@@ -81,7 +81,7 @@ impl RestClient {
         self.document(Method::POST, &target).await
     }
 
-    /// Releases all versions of a name, or one (`DELETE /names/{name}`).
+    /// Moves a folder or site to the trash, or releases one version (`DELETE /names/{name}`).
     pub async fn remove_name(&self, name: &str, version: Option<&str>) -> Result<Vec<NameVersion>> {
         let target = format!("{}{}", path(name)?, version_query(version));
         self.document(Method::DELETE, &target).await
@@ -132,11 +132,21 @@ impl RestClient {
     }
 }
 
-/// Returns the URL path of a name. An invalid name could address another route, so it is never
-/// sent.
+/// Returns the URL path of a name. The peer checks the name, unless it would address another route
+/// or could not be sent.
 pub(super) fn path(name: &str) -> Result<String> {
-    check_published_name(name).map_err(|cause| Error::refusal(400, cause))?;
-    Ok(format!("/names/{name}"))
+    let bytes = byte_text::to_bytes(name);
+    let fault = if matches!(name, "" | "." | "..") || name.contains('/') {
+        "a name has no slash, and is not empty, \".\" or \"..\"".to_owned()
+    } else if bytes.len() > MAX_NAME_BYTES {
+        format!("a name has at most {MAX_NAME_BYTES} bytes")
+    } else {
+        return Ok(format!("/names/{}", path_escape_raw(&bytes)));
+    };
+
+    let shown = quote(&excerpt(&byte_text::printable(name)));
+    let message = format!("{shown} is not a valid name: {fault}");
+    Err(Error::refusal(400, message))
 }
 
 fn version_query(version: Option<&str>) -> String {

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use cluster_api::{
     self as api, Code, FAILURE_HEADER, PREFERS_ERROR_CODES, PREFERS_REASONS, Upload,
 };
-use cluster_http::client::{Link, Reply};
+use cluster_http::client::Reply;
 use cluster_http::log::CONSOLE_HEADER;
 use cluster_http::relay::{HALF_DUPLEX, PREFERENCE_APPLIED, STREAM_END, StreamEnd};
 use cluster_http::respond::{X_FILTERED, X_NEXT_CURSOR};
@@ -47,7 +47,7 @@ const LOG: &str = "apiclient";
 /// The end of every message about a missing route.
 const MISSING_ROUTE_ADVICE: &str = "contact a peer that runs a recent release of ipfs-cluster-rs";
 
-type Body = UnsyncBoxBody<Bytes, api::Error>;
+pub(super) type Body = UnsyncBoxBody<Bytes, api::Error>;
 
 /// The body of a request.
 pub(super) enum Payload {
@@ -349,15 +349,24 @@ impl RestClient {
         let mut payload = Some(payload);
         let mut last_error = Error::unanswered("no API endpoint is configured");
 
-        for endpoint in &self.endpoints {
+        let mut untried = self.endpoints.iter();
+        let mut repeated = None;
+        while let Some(endpoint) = repeated.take().or_else(|| untried.next()) {
             let context = ErrorContext {
                 name: format!("{} \"{}\"", go_method_name(method), endpoint.url(target)),
                 failure: UploadError::default(),
             };
             debug!(target: LOG, "{method}: {}", endpoint.url(target));
 
-            let stream = match with_deadline(deadline, endpoint.connect()).await {
-                Ok(Ok(stream)) => stream,
+            let kept = endpoint.kept_link().await;
+            // The server may close a kept connection at any time, and a read can be sent again.
+            let may_repeat = kept.is_some() && method == Method::GET;
+            let connected = match kept {
+                Some(link) => Ok(Ok(link)),
+                None => with_deadline(deadline, endpoint.connect()).await,
+            };
+            let link = match connected {
+                Ok(Ok(link)) => link,
                 Ok(Err((failure, cause))) => {
                     last_error = context.failed(&cause);
                     last_error.kind = ErrorKind::Transport(failure);
@@ -375,15 +384,13 @@ impl RestClient {
             let request = self.request(endpoint, method, target, body, &context.failure);
             let request = request.map_err(|error| context.failed(&error.to_string()))?;
 
-            let exchange = async {
-                let sent = Link::over(stream).await?.send(request).await;
-                sent.inspect(|response| self.note_warnings(response.headers()))
-            };
-            match with_deadline(deadline, exchange).await {
+            match with_deadline(deadline, link.send(request)).await {
                 Ok(Ok(response)) => {
+                    self.note_warnings(response.headers());
                     debug!(target: LOG, "{}", response.status());
                     return Ok(OpenResponse::new(response, context, deadline));
                 }
+                Ok(Err(_)) if may_repeat => repeated = Some(endpoint),
                 Ok(Err(error)) => last_error = context.failed(&error.to_string()),
                 Err(timeout_message) => return Err(context.failed(timeout_message)),
             }
@@ -505,6 +512,8 @@ fn explain_missing_route(error: Error, target: &str) -> Error {
             "knows no quotas, and cannot tell what takes the space"
         }
         ["tokens", ..] => "knows no tokens or links",
+        ["trash", ..] => "does not have the trash of files and folders",
+        ["tree", ..] => "does not have the tree of files",
         _ => return error,
     };
 

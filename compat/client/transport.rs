@@ -3,7 +3,9 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use cluster_http::client::{Link, Pool};
 use cluster_http::dial::{self, endpoint};
 use cluster_http::listen::{Duplex, Given, Stream};
 use cluster_http::tls;
@@ -12,7 +14,12 @@ use futures::future::BoxFuture;
 use http::HeaderValue;
 use multiaddr::{Multiaddr, Protocol};
 
+use super::request::Body;
 use super::{ApiUrl, SetupError, TransportFailure, basic_authorization};
+
+/// Longest pause after which a connection is used again. A write cannot be repeated, so it must not
+/// meet a connection that a server or a reverse proxy is closing as idle.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(2);
 
 /// Opens a stream to an address that contains a peer ID, for HTTP over libp2p.
 #[derive(Clone)]
@@ -78,6 +85,8 @@ pub(super) struct Endpoint {
     /// The `Authorization` header for the credentials in the endpoint's URL, if it has any.
     pub(super) authorization: Option<HeaderValue>,
     target: Target,
+    /// The idle connections, which the clones of a client share.
+    pool: Arc<Pool<Body>>,
 }
 
 #[derive(Debug, Clone)]
@@ -96,6 +105,7 @@ impl Endpoint {
             prefix: String::new(),
             authorization: None,
             target,
+            pool: Arc::default(),
         }
     }
 
@@ -127,6 +137,7 @@ impl Endpoint {
             prefix: url.prefix.clone(),
             authorization,
             target,
+            pool: Arc::default(),
         })
     }
 
@@ -241,8 +252,23 @@ impl Endpoint {
         )
     }
 
+    /// Returns the connection of a request that has just ended, if it is still open.
+    pub(super) async fn kept_link(&self) -> Option<Link<Body>> {
+        self.pool.take_recent(MAX_IDLE_TIME).await
+    }
+
     /// Opens a connection. A failure comes with its message, which matches Go's.
-    pub(super) async fn connect(&self) -> Result<Stream, (TransportFailure, String)> {
+    pub(super) async fn connect(&self) -> Result<Link<Body>, (TransportFailure, String)> {
+        let stream = self.open_stream().await?;
+        let link = match self.target {
+            // A dialer keeps its own connection, of which this is only a stream.
+            Target::Given(..) => Link::over(stream).await,
+            _ => Link::of_pool(stream, Arc::downgrade(&self.pool)).await,
+        };
+        link.map_err(|error| (TransportFailure::Other, error.to_string()))
+    }
+
+    async fn open_stream(&self) -> Result<Stream, (TransportFailure, String)> {
         let connected = match &self.target {
             Target::Socket(endpoint) => dial::connect(endpoint).await,
             Target::Ips(addresses) => dial::any(addresses).await.map(Stream::Tcp),

@@ -15,8 +15,8 @@ pub use super::client_error::Error;
 use super::dial::{self, Endpoint};
 use super::long_query::MoreArgs;
 use super::paced::Paced;
-use super::pool::{self, Pool, SendError};
-pub use super::pool::{AnyBody, ClientBody, Link, Outgoing, Reply};
+use super::pool::{self, SendError};
+pub use super::pool::{AnyBody, ClientBody, Link, Outgoing, Pool, Reply};
 
 /// Returns an empty request body.
 pub fn no_body() -> ClientBody {

@@ -58,7 +58,8 @@ fn multipart_type(headers: &HeaderMap) -> Option<media_type::MediaType> {
     is_multipart.then_some(parsed)
 }
 
-fn announced_size(headers: &HeaderMap) -> Option<u64> {
+/// Returns about how many bytes the body of an upload has, if its headers say so.
+pub fn announced_size(headers: &HeaderMap) -> Option<u64> {
     let size = headers.get(CONTENT_LENGTH).or(headers.get(UPLOAD_SIZE))?;
     size.to_str().ok()?.parse().ok()
 }
@@ -88,6 +89,7 @@ pub struct Multipart<B> {
     /// How much has been read, if the body is charged as it is read.
     n_charged: Option<usize>,
     n_announced_bytes: Option<u64>,
+    has_literal_names: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,6 +132,7 @@ where
             form_name: Vec::new(),
             n_charged: None,
             n_announced_bytes: announced_size(headers),
+            has_literal_names: false,
         };
         Ok((multipart, when_started))
     }
@@ -141,6 +144,16 @@ where
     pub fn charged(self) -> Self {
         Self {
             n_charged: Some(0),
+            ..self
+        }
+    }
+
+    /// Takes file names as curl and browsers send them. By default they are unescaped like the
+    /// values of a query, as in Go.
+    #[must_use]
+    pub fn with_literal_names(self) -> Self {
+        Self {
+            has_literal_names: true,
             ..self
         }
     }
@@ -475,6 +488,23 @@ fn quoted(line: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(line))
 }
 
+/// Restores the three characters that a quoted file name cannot have. The HTML standard has senders
+/// escape only those, and not the percent sign.
+fn without_form_escapes(mut name: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(name.len());
+    loop {
+        let (byte, rest) = match name {
+            [] => return plain,
+            [b'%', b'2', b'2', rest @ ..] => (b'"', rest),
+            [b'%', b'0', b'A', rest @ ..] => (b'\n', rest),
+            [b'%', b'0', b'D', rest @ ..] => (b'\r', rest),
+            [byte, rest @ ..] => (*byte, rest),
+        };
+        plain.push(byte);
+        name = rest;
+    }
+}
+
 /// The headers of a multipart part that the parser uses.
 #[derive(Default)]
 struct PartHeaders {
@@ -519,7 +549,7 @@ impl PartHeaders {
 
     /// Builds the upload entry from the part's headers. The caller fills in the target of a
     /// symlink. The part's form name is written to `form_name`.
-    fn entry(&self, form_name: &mut Vec<u8>) -> Result<Entry> {
+    fn entry(&self, form_name: &mut Vec<u8>, has_literal_name: bool) -> Result<Entry> {
         let kind = match self.essence()?.as_deref() {
             Some("multipart/form-data" | "application/x-directory") => EntryKind::Directory,
             Some("application/symlink") => EntryKind::Symlink(Vec::new()),
@@ -539,7 +569,11 @@ impl PartHeaders {
         }
 
         let name = disposition.param("filename").unwrap_or_default();
-        let name = try_unescape(name).unwrap_or_else(|_| name.to_vec());
+        let name = if has_literal_name {
+            without_form_escapes(name)
+        } else {
+            try_unescape(name).unwrap_or_else(|_| name.to_vec())
+        };
         let mut path = clean_bytes(&[b"/", &name[..]].concat());
         if path.ends_with(b"/") {
             path.pop();
@@ -587,7 +621,7 @@ where
         }
 
         let head = self.read_part_headers().await?;
-        let mut entry = head.entry(&mut self.form_name)?;
+        let mut entry = head.entry(&mut self.form_name, self.has_literal_names)?;
         self.decoder = head.is_quoted_printable().then(Decoder::default);
 
         if let EntryKind::Symlink(target) = &mut entry.kind {

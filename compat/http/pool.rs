@@ -87,7 +87,7 @@ impl Body for AnyBody {
 
 /// Idle connections to one server.
 #[derive(Debug)]
-pub(super) struct Pool<B: Outgoing> {
+pub struct Pool<B: Outgoing> {
     /// A stack of idle connections, most recently used last. The lock is never held across an
     /// await.
     #[allow(
@@ -108,13 +108,18 @@ impl<B: Outgoing> Default for Pool<B> {
 impl<B: Outgoing> Pool<B> {
     /// Takes the most recently used idle connection that is still open.
     pub(super) async fn take(self: &Arc<Self>) -> Option<Link<B>> {
+        self.take_recent(MAX_IDLE_TIME).await
+    }
+
+    /// Takes an open connection that has been idle for less than `max_idle_time`.
+    pub async fn take_recent(self: &Arc<Self>, max_idle_time: Duration) -> Option<Link<B>> {
         std::future::poll_fn(|cx| {
             loop {
                 let idle = self.idle.lock().pop();
                 let Some(mut http) = idle else {
                     return Poll::Ready(None);
                 };
-                if http.idle_since.elapsed() < MAX_IDLE_TIME && http.is_idle(cx) {
+                if http.idle_since.elapsed() < max_idle_time && http.is_idle(cx) {
                     return Poll::Ready(Some(Link {
                         http,
                         pool: Arc::downgrade(self),
@@ -198,7 +203,8 @@ impl<B: Outgoing> Link<B> {
         Self::of_pool(stream, Weak::new()).await
     }
 
-    pub(super) async fn of_pool(stream: Stream, pool: Weak<Pool<B>>) -> Result<Self, Error> {
+    /// Creates a connection over `stream` that joins `pool` once its response has been read.
+    pub async fn of_pool(stream: Stream, pool: Weak<Pool<B>>) -> Result<Self, Error> {
         let ends = stream.names();
         let stream = Attentive::between(Paced::new(stream), ends);
         let has_received = stream.has_received();

@@ -13,7 +13,9 @@ use cluster_http::range::{self, ByteRange};
 use cluster_http::relay::{STREAM_END, prefers};
 use cluster_http::respond::{self, Body, Lines, Response};
 use cluster_types::go::quote::quote;
-use cluster_types::{ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid};
+use cluster_types::{
+    Cid, ContentEntry, ContentFormat, ContentPath, MAX_BLOCKS_PER_REQUEST, parse_cid,
+};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{
     CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
@@ -35,7 +37,12 @@ const CAR: &str = "application/vnd.ipld.car; version=1";
 
 /// Handles `GET` and `HEAD /content/{path}`.
 pub(super) async fn content(call: Call) -> Answer {
-    let mut response = answer(call).await.unwrap_or_else(Failure::into_response);
+    Ok(confined(answer(call).await))
+}
+
+/// Adds the headers that keep a browser from running or caching a response.
+pub(super) fn confined(answer: Answer) -> Response {
+    let mut response = answer.unwrap_or_else(Failure::into_response);
 
     for (name, value) in [
         (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
@@ -48,7 +55,7 @@ pub(super) async fn content(call: Call) -> Answer {
             .insert(name, HeaderValue::from_static(value));
     }
 
-    Ok(response)
+    response
 }
 
 async fn answer(call: Call) -> Answer {
@@ -161,7 +168,7 @@ fn path(decoded: &[u8]) -> Result<ContentPath, Failure> {
     Ok(ContentPath::below(root, parts.next().unwrap_or_default()))
 }
 
-fn cid(text: &str) -> Result<cluster_types::Cid, Failure> {
+fn cid(text: &str) -> Result<Cid, Failure> {
     parse_cid(text)
         .map_err(|cause| Failure::bad_request(format!("{} is not a CID: {cause}", quote(text))))
 }
@@ -191,7 +198,8 @@ fn position(text: &str) -> Result<Vec<u32>, Failure> {
         })
 }
 
-async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
+/// Responds with a file, or a range of it, that a browser saves as `name`.
+pub(super) async fn file(call: Call, path: ContentPath, name: Vec<u8>) -> Answer {
     let entry = call
         .api
         .files()?
@@ -212,7 +220,7 @@ pub(super) fn file_range<'a>(
     path: &'a ContentPath,
     entry: &'a ContentEntry,
 ) -> impl Future<Output = Answer> + use<'a> {
-    let etag = format!("\"{}\"", entry.cid);
+    let etag = etag_of(entry.cid);
     let part = ByteRange::of(request.headers(), &etag, entry.size);
     let is_head = request.method() == Method::HEAD;
 
@@ -235,10 +243,18 @@ pub(super) fn file_range<'a>(
         };
 
         let mut response = part.into_response(body);
-        if let Ok(etag) = HeaderValue::try_from(etag) {
-            response.headers_mut().insert(ETAG, etag);
-        }
+        set_etag(&mut response, entry.cid);
         Ok(response)
+    }
+}
+
+fn etag_of(cid: Cid) -> String {
+    format!("\"{cid}\"")
+}
+
+pub(super) fn set_etag(response: &mut Response, cid: Cid) {
+    if let Ok(etag) = HeaderValue::try_from(etag_of(cid)) {
+        response.headers_mut().insert(ETAG, etag);
     }
 }
 

@@ -15,6 +15,7 @@
 mod add;
 mod allocations;
 mod archive;
+mod changes;
 mod content;
 pub mod download;
 mod error;
@@ -22,11 +23,14 @@ mod events;
 mod file_info;
 mod folders;
 mod health;
+mod json_list;
 mod moves;
 mod names;
 pub mod openapi;
+mod path_query;
 mod peers;
 mod pins;
+mod plain_files;
 mod query;
 mod removed;
 mod restore;
@@ -35,6 +39,8 @@ pub mod shares;
 mod sign_in;
 mod status;
 mod tokens;
+mod trash;
+mod tree;
 mod usage;
 
 use std::path::Path;
@@ -44,15 +50,15 @@ use cluster_api::access::{Caller, Permission};
 use cluster_api::omissions::OmissionMarker;
 pub use cluster_api::server::Error;
 use cluster_api::server::{self, Server, Site};
-use cluster_api::{ClusterApi, NameApi, PublicHosts};
+use cluster_api::{ClusterApi, NameApi, PublicHosts, TrashApi, TreeApi};
 use cluster_config::HttpApi;
 use cluster_http::conn::{Layer, Request};
 use cluster_http::log::Facility;
-use cluster_http::mux::Params;
+use cluster_http::mux::{self, Params};
 use cluster_http::respond::Response;
 use cluster_types::go::query::Query;
 use cluster_types::go::quote::quote;
-use cluster_types::{Cid, parse_cid};
+use cluster_types::{Cid, byte_text, parse_cid};
 use futures::future::{BoxFuture, FutureExt};
 
 use self::error::Failure;
@@ -97,6 +103,22 @@ impl Call {
 
     fn names(&self) -> cluster_api::Result<Arc<dyn NameApi>> {
         self.api.files()?.names()
+    }
+
+    fn tree(&self) -> cluster_api::Result<Arc<dyn TreeApi>> {
+        self.api.files()?.tree()
+    }
+
+    fn trash(&self) -> cluster_api::Result<Arc<dyn TrashApi>> {
+        self.api.files()?.trash()
+    }
+
+    /// Returns the name in a path below `/names/`. The router's parameter cannot be used, because a
+    /// name need not be UTF-8.
+    fn name(&self) -> String {
+        let path = mux::decoded_path(self.request.uri());
+        let name = path.split(|byte| *byte == b'/').nth(2);
+        byte_text::from_bytes(name.unwrap_or_default())
     }
 
     /// Returns the host names under which the peer serves content, which every caller may know.
@@ -177,7 +199,7 @@ fn handle(
     request
         .extensions_mut()
         .insert(WholeCluster(Arc::clone(api)));
-    let is_write = request.method() == http::Method::POST;
+    let is_write = matches!(*request.method(), http::Method::POST | http::Method::PUT);
     let is_ignored = !request.method().is_safe() && api.is_untrusted();
 
     let call = Call {

@@ -36,7 +36,8 @@ struct NameResponse {
 
 /// Handles `GET /names/{name}`: returns one name with its versions and its hosts on this peer.
 pub(super) async fn get(call: Call) -> Answer {
-    let published = match call.names()?.get(call.params.get("name")).await {
+    let name = call.name();
+    let published = match call.names()?.get(&name).await {
         // Clients ask this about every name of a pin, so the answer is not logged as an error.
         Err(error) if error.is_not_found() => {
             return Ok(Failure::from(error).respond_with(unlogged_document));
@@ -61,9 +62,9 @@ pub(super) async fn get(call: Call) -> Answer {
 /// Handles `POST /names/{name}`: adds a version, which is either the uploaded files or the
 /// parameter `cid`.
 pub(super) async fn publish(call: Call) -> Answer {
+    let name = call.name();
     let Call {
         api,
-        params,
         query,
         request,
         ..
@@ -111,25 +112,25 @@ pub(super) async fn publish(call: Call) -> Answer {
     };
 
     let names = api.files()?.names()?;
-    let published = names.publish(params.get("name"), keep, content).await?;
+    let published = names.publish(&name, keep, content).await?;
     Ok(respond::json(StatusCode::OK, &published))
 }
 
 /// Handles `POST /names/{name}/rollback`: makes an earlier version current.
 pub(super) async fn rollback(call: Call) -> Answer {
     let version = version(&call)?;
-    let name = call.params.get("name");
+    let name = call.name();
 
-    let rolled_back = call.names()?.rollback(name, version).await?;
+    let rolled_back = call.names()?.rollback(&name, version).await?;
     Ok(respond::json(StatusCode::OK, &rolled_back))
 }
 
-/// Handles `DELETE /names/{name}`: releases all versions, or one.
+/// Handles `DELETE /names/{name}`: moves a folder or site to the trash, or releases one version.
 pub(super) async fn remove(call: Call) -> Answer {
     let version = version(&call)?;
-    let name = call.params.get("name");
+    let name = call.name();
 
-    let removed = call.names()?.remove(name, version).await?;
+    let removed = call.names()?.remove(&name, version).await?;
     Ok(respond::json(StatusCode::OK, &removed))
 }
 

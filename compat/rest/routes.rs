@@ -10,7 +10,8 @@ use http::StatusCode;
 use super::error::Failure;
 use super::{
     Answer, Call, add, allocations, archive, content, events, file_info, folders, health, moves,
-    names, openapi, peers, pins, removed, restore, sign_in, status, tokens, usage,
+    names, openapi, peers, pins, plain_files, removed, restore, sign_in, status, tokens, trash,
+    tree, usage,
 };
 
 const PUBLIC: Permission = Permission::Public;
@@ -151,6 +152,19 @@ pub(super) const ROUTES: &[(&str, &str, Endpoint)] = routes! {
     POST "/sign-in": PUBLIC => sign_in::redeem;
     DELETE "/pins/{hash}/names": WRITE => pins::remove_name;
     POST "/peers/{peer}/admit": ADMIN => peers::admit;
+    GET "/tree": READ => tree::list;
+    GET "/tree/item": READ => tree::item;
+    POST "/tree/changes": WRITE => tree::change;
+    GET "/tree/versions": READ => tree::versions;
+    DELETE "/tree/versions": WRITE => tree::drop_older_versions;
+    GET "/trash": READ => trash::list;
+    POST "/trash/restore": WRITE => trash::restore;
+    POST "/trash/delete": WRITE => trash::delete;
+    GET "/folders": READ => plain_files::get;
+    GET "/folders/{path:(?s).*}": READ => plain_files::get;
+    HEAD "/folders/{path:(?s).*}": READ => plain_files::get;
+    PUT "/folders/{path:(?s).*}": WRITE => plain_files::put;
+    DELETE "/folders/{path:(?s).*}": WRITE => plain_files::delete;
 };
 
 async fn token(call: Call) -> Answer {

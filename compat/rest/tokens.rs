@@ -142,6 +142,7 @@ pub(super) fn refuse_unknown(query: &Query, known: &[&str]) -> Result<(), Failur
     };
 
     let choice = match known {
+        [] => "this request takes none".to_owned(),
         [others @ .., last] if !others.is_empty() => {
             format!("there are {} and {last}", others.join(", "))
         }

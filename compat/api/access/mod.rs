@@ -60,6 +60,7 @@ pub use self::own::OwnRoutes;
 pub(crate) use self::wildcard::wildcard_layer;
 pub use self::wildcard::{Wildcard, origin_refusal};
 use crate::acknowledgement::Notice;
+use crate::server::FOLDERS_PREFIX;
 use crate::{ClusterApi, Code, Error, Session};
 
 /// The permission that a route requires.
@@ -350,6 +351,10 @@ impl Guard {
             return None;
         }
 
+        if let Some(below) = path.strip_prefix(FOLDERS_PREFIX) {
+            return changed_folder(method, below);
+        }
+
         let rest = str::from_utf8(path).ok()?.strip_prefix("/names")?;
         let name = match *method {
             Method::GET if rest.is_empty() => return Some(""),
@@ -539,6 +544,20 @@ impl Credentials {
             auth::reject(custom, document),
         )
     }
+}
+
+/// Returns the name of the folder in which a request for `NAME/PATH` puts or removes something. The
+/// handler refuses the paths that could lead out of that folder, or stand for all of it.
+fn changed_folder<'a>(method: &Method, path: &'a [u8]) -> Option<&'a str> {
+    if !matches!(*method, Method::PUT | Method::DELETE) {
+        return None;
+    }
+
+    let (name, below) = path.split_at(path.iter().position(|byte| *byte == b'/')?);
+    if name.is_empty() || below == b"/" {
+        return None;
+    }
+    str::from_utf8(name).ok()
 }
 
 /// Returns a path without one of `suffixes`, unless nothing else would be left.

@@ -32,6 +32,8 @@ impl OwnRoutes {
             (Self::Rest, "GET" | "HEAD", ["content", _, ..]) => true,
             (Self::Rest, "GET", ["replicas" | "about" | "version" | "removed" | "space"]) => true,
             (Self::Rest, "POST", ["removed", "restore"] | ["removed", _, "restore"]) => true,
+            (Self::Rest, "GET", ["trash"]) => true,
+            (Self::Rest, "POST", ["trash", "restore" | "delete"]) => true,
             _ => false,
         }
     }

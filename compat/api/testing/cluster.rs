@@ -30,7 +30,7 @@ use crate::acknowledgement::Notice;
 use crate::listing::{Confirmations, PinsetOutline};
 use crate::{
     Access, ClusterApi, DaemonResponse, EntryKind, Error, FetchLimits, FetchProgress, Files,
-    Import, Items, MfsWrite, Operations, PinRequest, Requester, Result, Upload,
+    Import, Items, MfsWrite, Operations, PinRequest, Requester, Result, TreeApi, Upload,
     composed_replica_counts,
 };
 
@@ -80,6 +80,7 @@ struct State {
     /// Errors that a streaming method returns after its last item, by method name.
     late_failures: HashMap<String, Error>,
     calls: Vec<String>,
+    tree: Option<Arc<dyn TreeApi>>,
 }
 
 impl FakeCluster {

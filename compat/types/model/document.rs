@@ -33,6 +33,8 @@ impl Document for Id {}
 impl Document for Orphan {}
 impl Document for super::RemovedPin {}
 impl Document for super::RestoredPin {}
+impl Document for super::TrashItem {}
+impl Document for super::TreeItem {}
 impl Document for PinMove {}
 impl Document for super::PinAtRisk {}
 impl Document for u32 {}

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_api::{ClusterApi as _, Error, Files, Items, NameApi, PublicHosts, Result};
+use cluster_api::{
+    ClusterApi as _, Error, Files, Items, NameApi, PublicHosts, Result, TrashApi, TreeApi,
+};
 use cluster_types::go::time::Duration;
 use cluster_types::{
     Cid, ContentEntry, ContentFormat, ContentPath, FileInfo, FilePin, FileQuery, MAX_COUNTED_PINS,
@@ -89,6 +91,15 @@ fn set_names(file: &mut FileInfo, pin: &Pin, names: &[String]) {
 impl Files for Guest {
     fn names(&self) -> Result<Arc<dyn NameApi>> {
         refused()
+    }
+
+    fn tree(&self) -> Result<Arc<dyn TreeApi>> {
+        refused()
+    }
+
+    /// The view of a guest has only her own trash.
+    fn trash(&self) -> Result<Arc<dyn TrashApi>> {
+        self.0.view().trash()
     }
 
     fn public_hosts(&self) -> PublicHosts {

@@ -11,7 +11,9 @@ use cluster_types::{
 };
 
 use super::{FakeCluster, items_not_offered, no_route, not_offered};
-use crate::{ClusterApi as _, Error, Files, Items, NameApi, PublicHosts, Result};
+use crate::{
+    ClusterApi as _, Error, Files, Items, NameApi, PublicHosts, Result, TrashApi, TreeApi,
+};
 
 #[async_trait]
 impl Files for FakeCluster {
@@ -22,6 +24,14 @@ impl Files for FakeCluster {
 
     fn names(&self) -> Result<Arc<dyn NameApi>> {
         Err(Error::absent("this peer has no published names"))
+    }
+
+    fn tree(&self) -> Result<Arc<dyn TreeApi>> {
+        self.lock().tree.clone().ok_or_else(no_route)
+    }
+
+    fn trash(&self) -> Result<Arc<dyn TrashApi>> {
+        Err(no_route())
     }
 
     fn public_hosts(&self) -> PublicHosts {

@@ -1,12 +1,14 @@
 //! Methods with which tests seed a fake cluster, inject failures and inspect the result.
 
+use std::sync::Arc;
+
 use cluster_types::{
     Alert, Bandwidths, Cid, GlobalPinInfo, HealthSummary, Id, IpfsRepoStat, Metric, Orphan, Pin,
     PinAtRisk, PinMove, Summary, Why,
 };
 
 use super::FakeCluster;
-use crate::Error;
+use crate::{Error, TreeApi};
 
 impl FakeCluster {
     /// Inserts a pin into the pinset without validating or normalising it.
@@ -29,6 +31,12 @@ impl FakeCluster {
     /// Adds a cluster member, which is listed after the local peer.
     pub fn insert_member(&self, member: Id) {
         self.lock().members.push(member);
+    }
+
+    /// Sets the result of [`Files::tree`](crate::Files::tree). Until it is set, the routes of the
+    /// tree fail as they do on a Go peer.
+    pub fn set_tree(&self, tree: Arc<dyn TreeApi>) {
+        self.lock().tree = Some(tree);
     }
 
     /// Sets the result of [`Operations::why`](crate::Operations::why) for the CID of `why`.
