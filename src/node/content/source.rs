@@ -236,6 +236,24 @@ impl BlockSource for StoredBlocks {
             .await?
             .ok_or(read::Error::NotFound(cid))
     }
+
+    async fn small_blocks(&self, cids: Vec<Cid>, max_bytes: u64) -> Vec<(Cid, Bytes)> {
+        let Some(repo) = self.0.upgrade() else {
+            return Vec::new();
+        };
+
+        let read = move || {
+            let mut found = Vec::new();
+            for cid in cids {
+                if repo.size(&cid)?.is_some_and(|size| size <= max_bytes) {
+                    found.extend(repo.get(&cid)?.map(|data| (cid, data)));
+                }
+            }
+            Ok(found)
+        };
+        // A failure shows again when the block is read alone.
+        blocking(read).await.unwrap_or_default()
+    }
 }
 
 #[derive(Clone)]
