@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{FOLLOWER, FORBIDDEN, OVER_QUOTA, PIN_NOT_FOUND, TOO_MANY_REQUESTS};
 use super::phrases::{NAMED_TOKEN, NO_LINK};
-use super::space::{NOT_ENOUGH_PEERS, SpaceRemedy, is_no_space};
+use super::space::{GROW_SIGN, NOT_ENOUGH_PEERS, is_no_space};
 
 /// The preference (RFC 7240) that asks for [`FAILURE_HEADER`]. Other clients get the headers of the
 /// Go implementation.
@@ -57,7 +57,7 @@ pub enum Code {
     NotEnoughPeers,
     /// Space for content is lacking.
     NoSpace,
-    /// Like [`Self::NoSpace`], and the advice is [`SpaceRemedy::Grow`].
+    /// Like [`Self::NoSpace`], and the advice is [`SpaceRemedy::Grow`](super::SpaceRemedy::Grow).
     Full,
     /// The peer has failed to carry out the request.
     Internal,
@@ -112,7 +112,7 @@ impl Code {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Self::Unauthorized,
             (StatusCode::NOT_FOUND, text) if text.contains(NO_LINK) => Self::NoPath,
             (StatusCode::NOT_FOUND, _) => Self::NotFound,
-            (_, text) if text.contains(SpaceRemedy::Grow.advice()) => Self::Full,
+            (_, text) if text.contains(GROW_SIGN) => Self::Full,
             (_, text) if is_no_space(text) => Self::NoSpace,
             (_, text) if text.starts_with(NOT_ENOUGH_PEERS) => Self::NotEnoughPeers,
             _ => Self::Internal,

@@ -8,8 +8,11 @@ use crate::model::{HealthPeer, HealthSummary};
 pub const NO_SPACE: &str = "the cluster has no space left";
 
 /// The short form of the advice of [`SpaceRemedy::Grow`].
-pub const MAKE_ROOM: &str =
-    "Remove files and run \"gc\", or raise the limit with \"up --storage\".";
+pub const MAKE_ROOM: &str = "Remove pins and run \"gc\", drop older versions with \"versions \
+                             --drop-older FOLDER\", or raise the limit with \"up --storage\".";
+
+/// Occurs only in the advice of [`SpaceRemedy::Grow`], also in that of release 0.4.0.
+pub(super) const GROW_SIGN: &str = "More machines add space only for pins";
 
 /// Replaces [`NO_SPACE`] if other peers may have space.
 const NO_SPACE_ON_PEER: &str = "a peer has no space left";
@@ -45,7 +48,7 @@ pub enum SpaceRemedy {
     Collect,
     /// Another peer has room, and lacks some of the full peer's pins.
     Rebalance,
-    /// No pin can move. Garbage collection helps only if pins have been removed.
+    /// No pin can move. Only removed content and older versions can make room.
     Grow,
 }
 
@@ -82,8 +85,10 @@ impl SpaceRemedy {
                  \"ipfs gc\"."
             }
             Self::Grow => {
-                "Run \"ipfs gc\" to delete the content of removed pins. If that frees too \
-                 little, remove pins, free disk space, or raise the limit with \"up --storage\". \
+                "Run \"ipfs gc\" to delete removed pins and folders. If \"du\" shows that older \
+                 versions take much of the space, run \"versions --drop-older FOLDER\", which \
+                 keeps the present files. Otherwise remove pins, free disk space, or raise the \
+                 limit with \"up --storage\". \
                  More machines add space only for pins that have fewer replicas than there are \
                  peers; \"pin edit --replication\" sets that number."
             }
