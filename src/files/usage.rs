@@ -1,7 +1,8 @@
 //! Divides the used space among files, older versions, guests and the trash.
 //!
 //! Pins state their sizes, but not which blocks they share. Versions share most of theirs, so they
-//! get only what the repositories hold beyond the files, the guests and the trash.
+//! get only what the repositories hold beyond the files, the guests and the trash. The journal of a
+//! folder counts with its versions, and a removed folder as trash.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::sync::Arc;
 use cluster_api::{Error, Result};
 use cluster_types::internal::RepoUsage;
 use cluster_types::{
-    CLAIM_PREFIX, Cid, Claim, ClusterUsage, ContentState, GuestUsage, Party, PartyKind, Pin,
-    PinType, SpaceUsage,
+    CLAIM_PREFIX, Cid, Claim, ClusterUsage, ContentState, FolderHold, GuestUsage, Party, PartyKind,
+    Pin, PinType, SpaceUsage,
 };
 use futures::TryStreamExt as _;
 use peer::Peer;
@@ -85,9 +86,35 @@ struct Census<'a> {
     current: HashSet<Cid>,
     n_file_bytes: u64,
     n_version_bytes: u64,
+    /// The removed folders, by the stamps of their removals.
+    removed_folders: BTreeMap<u64, RemovedFolder>,
     /// The size of the pins that only guests need, each counted once.
     n_guest_bytes: u64,
     guests: BTreeMap<Party, GuestUsage>,
+}
+
+/// The sizes that the pins of a removed folder state. Its versions share most of their blocks, so
+/// it takes about as much as the largest one and its history.
+#[derive(Default)]
+struct RemovedFolder {
+    n_largest_bytes: u64,
+    n_history_bytes: u64,
+    n_version_bytes: u64,
+}
+
+impl RemovedFolder {
+    /// Counts a pin, on which `party` had a claim before the removal.
+    fn add(&mut self, party: &Party, n_bytes: u64) {
+        match FolderHold::of(party) {
+            Some((_, FolderHold::History(_) | FolderHold::Journal(_))) => {
+                add(&mut self.n_history_bytes, n_bytes);
+            }
+            _ => {
+                self.n_largest_bytes = self.n_largest_bytes.max(n_bytes);
+                add(&mut self.n_version_bytes, n_bytes);
+            }
+        }
+    }
 }
 
 impl<'a> Census<'a> {
@@ -104,6 +131,7 @@ impl<'a> Census<'a> {
             current: current.map(|version| version.cid).collect(),
             n_file_bytes: 0,
             n_version_bytes: 0,
+            removed_folders: BTreeMap::new(),
             n_guest_bytes: 0,
             guests: active
                 .map(|name| (Party::token(&name), GuestUsage::default()))
@@ -135,17 +163,19 @@ impl<'a> Census<'a> {
             }
         }
 
-        match n_guest_bytes {
-            Some(n_bytes) => add(&mut self.n_guest_bytes, n_bytes),
-            None => {
-                let n_bytes = self.n_stated_bytes(&pin)?;
-                let part = if is_file {
-                    &mut self.n_file_bytes
-                } else {
-                    &mut self.n_version_bytes
-                };
-                add(part, n_bytes);
-            }
+        if let Some(n_bytes) = n_guest_bytes {
+            add(&mut self.n_guest_bytes, n_bytes);
+            return Ok(());
+        }
+
+        let n_bytes = self.n_stated_bytes(&pin)?;
+        if is_file {
+            add(&mut self.n_file_bytes, n_bytes);
+        } else if let Some((party, stamp)) = removed_folder_of(&claims) {
+            let folder = self.removed_folders.entry(stamp).or_default();
+            folder.add(&party, n_bytes);
+        } else {
+            add(&mut self.n_version_bytes, n_bytes);
         }
         Ok(())
     }
@@ -208,7 +238,14 @@ impl<'a> Census<'a> {
         take(self.n_guest_bytes);
         usage.files_bytes = take(self.n_file_bytes);
         usage.trash_bytes += take(n_trash_bytes.saturating_sub(n_measured_bytes));
+        for folder in self.removed_folders.values() {
+            usage.trash_bytes += take(folder.n_largest_bytes);
+            usage.trash_bytes += take(folder.n_history_bytes);
+        }
         usage.versions_bytes = take(self.n_version_bytes);
+        for folder in self.removed_folders.values() {
+            usage.trash_bytes += take(folder.n_version_bytes - folder.n_largest_bytes);
+        }
         usage.other_bytes = take(u64::MAX);
         usage.free_bytes = n_limit_bytes.saturating_sub(n_used_bytes);
         usage
@@ -219,6 +256,15 @@ impl<'a> Census<'a> {
 fn keeps_file(claim: &Claim) -> bool {
     let is_history = matches!(claim.party.kind(), PartyKind::Name | PartyKind::Successor);
     !claim.is_guest && !is_history
+}
+
+/// Returns a former party and the stamp of the removal, if only removed folders keep a pin.
+fn removed_folder_of(claims: &[Claim]) -> Option<(Party, u64)> {
+    let mut removed = None;
+    for claim in claims {
+        removed = Some(claim.party.as_removed_folder()?);
+    }
+    removed
 }
 
 fn add(total: &mut u64, n_bytes: u64) {

@@ -270,9 +270,12 @@ impl Rebalance {
     }
 }
 
-/// Returns whether a pin is a version or the history of a folder. Those share most of their blocks,
-/// so moving one of them would free nothing.
+/// Returns whether a pin is a version or the history of a folder, which may be in the trash. Those
+/// share most of their blocks, so moving one of them would free nothing.
 fn is_of_folder(pin: &Pin) -> bool {
-    let claims = pin.claims();
-    claims.iter().any(|it| FolderHold::of(&it.party).is_some())
+    pin.claims().into_iter().any(|claim| {
+        let removed = claim.party.as_removed_folder();
+        let party = removed.map_or(claim.party, |(party, _)| party);
+        FolderHold::of(&party).is_some()
+    })
 }
