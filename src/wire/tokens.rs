@@ -38,6 +38,10 @@ pub struct Record {
     /// What keeps a share alive. The records that earlier releases have stored lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<ShareState>,
+    /// Where the file of a share into a folder is. Release 0.4.0 drops this key, so it is merged
+    /// apart from `link`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub place: Option<SharePlace>,
     /// The quota of the token's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
@@ -62,7 +66,29 @@ pub struct ShareState {
     pub source: ShareSource,
 }
 
-/// What a share was made from.
+/// How far a share has followed its file through a folder. Of two places, the greater one wins.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SharePlace {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved: Option<MovedShare>,
+    /// The events and rollbacks of the folder up to this stamp have been applied.
+    pub stamp: u64,
+    /// Whether the file had left the folder before it was shared from an earlier version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_detached: bool,
+}
+
+/// A share whose file has had another path or folder.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MovedShare {
+    /// Takes the place of [`Record::link`], which then only tells release 0.4.0 what to do. Its
+    /// source names the present folder.
+    pub state: ShareState,
+    /// The present path, written as in [`cluster_types::byte_text`].
+    pub path: String,
+}
+
+/// What a share was made from. Each `name` is the ID of a folder or a site.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ShareSource {
@@ -91,9 +117,11 @@ pub struct NameMark(pub u64, pub u64);
 pub enum ShareEnding {
     /// The pin that kept the content was removed.
     Pin,
-    /// The versions with these IDs and those between them were removed.
+    /// The versions with these IDs and those between them were removed. If a whole folder went to
+    /// the trash, both are the stamp of that removal.
     Versions { first: u64, last: u64 },
     /// The change with this `stamp` has left the version `from` for one without the share's path.
+    /// `from` is empty if an event of the journal says what has happened.
     Path { from: String, stamp: u64 },
     /// The removal can no longer be undone.
     Final,

@@ -7,7 +7,7 @@ use cluster_types::{
 };
 use peer::refuse_follower;
 use peer::tokens::NewShare;
-use peer::tokens::share::{expiry_of, share_text};
+use peer::tokens::share::{Hold, expiry_of, share_text};
 use wire::tokens::{ShareSource, ShareState};
 
 use super::address::{self, Reach};
@@ -64,7 +64,15 @@ impl View {
         let (address, reach) = address::choose(&request, self.layer.share_addresses.get())?;
         let (pin, entry) = self.check_shareable(&request.path).await?;
         let shares = &self.layer.shares;
-        let source = shares.source_for(&request, &pin, entry.cid).await?;
+        let id = shares.id_of(&request, &pin).await?;
+        let source = shares.source_for(id.as_deref(), request.is_latest, &pin, entry.cid);
+        let mut source = source.await?;
+        let place = shares.place_for(&source, &pin, &request.path.segments);
+        let place = Box::pin(place).await?;
+        if let (ShareSource::Version { stamp, .. }, Some(place)) = (&mut source, &place) {
+            *stamp = place.stamp;
+        }
+
         let is_file = entry.kind == FileKind::File;
         let file_name = self.link_name(&request, is_file).await?;
 
@@ -83,11 +91,9 @@ impl View {
 
         // A token without its claim would look like a share whose content has been removed.
         if let ShareSource::Version { name, .. } = &source {
+            let hold = Hold::new(entry.cid, name, new.token());
             let notice = &self.caller.notice;
-            let held = shares
-                .holds
-                .make(new.token(), name, entry.cid, &pin, notice);
-            held.await?;
+            shares.holds.make(new.token(), &hold, &pin, notice).await?;
         }
         let pin_ends_at = expiry_of(&source, &pin);
         let state = ShareState {
@@ -95,7 +101,7 @@ impl View {
             ending: None,
             source,
         };
-        let created = tokens.create_share(new, state).await?;
+        let created = tokens.create_share(new, state, place).await?;
 
         let secret = created.token;
         let segment = share_segment(&file_name);

@@ -6,30 +6,12 @@ use base::task::spawn_blocking;
 use cluster_api::acknowledgement::Notice;
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, Party, Pin, PinOptions, Token};
+use cluster_types::{Claim, Party, Pin, PinOptions, Token};
 use futures::TryStreamExt as _;
 use peer::Peer;
-use peer::tokens::share::Share;
+use peer::tokens::share::Hold;
 use peer::writes::{Change, PinWriter, Request};
 use state::consensus::{Consensus, operation};
-
-/// The claim of one share.
-pub(super) struct Hold {
-    pub(super) cid: Cid,
-    pub(super) name: String,
-    pub(super) token_id: String,
-}
-
-impl Hold {
-    /// Returns the claim that a share needs while it works.
-    pub(super) fn of(share: &Share) -> Option<Self> {
-        Some(Self {
-            cid: share.content()?,
-            name: share.name()?,
-            token_id: share.token.id.clone(),
-        })
-    }
-}
 
 /// Makes, lists and ends the claims of shares.
 pub(super) struct Holds {
@@ -45,12 +27,11 @@ impl Holds {
         }
     }
 
-    /// Keeps `cid` until the share expires, on the peers of the `version` of `name` that has it.
+    /// Keeps content until its share expires, on the peers of a `version` of its folder.
     pub(super) async fn make(
         &self,
         token: &Token,
-        name: &str,
-        cid: Cid,
+        hold: &Hold,
         version: &Pin,
         notice: &Notice,
     ) -> Result<()> {
@@ -61,10 +42,11 @@ impl Holds {
         };
         options.set_factors(version.options.factors());
 
+        let cid = hold.cid;
         let mut pin = Pin::new(cid);
         pin.timestamp = Time::now();
         pin.allocations.clone_from(&version.allocations);
-        pin.set_claims(vec![Claim::new(Party::share(name, &token.id), options)]);
+        pin.set_claims(vec![Claim::new(hold.party(), options)]);
 
         // Unlike a new claim, a restore succeeds while some of those peers are offline.
         let mut request = Request::new(cid, Party::users(), Change::Restore(Box::new(pin)));
@@ -74,8 +56,7 @@ impl Holds {
     }
 
     pub(super) async fn release(&self, hold: &Hold) -> Result<()> {
-        let party = Party::share(&hold.name, &hold.token_id);
-        let request = Request::new(hold.cid, party, Change::Release);
+        let request = Request::new(hold.cid, hold.party(), Change::Release);
         match operation(self.writer.apply(request)).await {
             Err(cause) if !cause.is_not_found() => Err(cause),
             _ => Ok(()),
@@ -105,13 +86,6 @@ fn holds_on(pin: &Pin) -> Vec<Hold> {
         return Vec::new();
     }
 
-    let hold_of = |claim: &Claim| {
-        let (name, token_id) = claim.party.as_share()?;
-        Some(Hold {
-            cid: pin.cid,
-            name: name.to_owned(),
-            token_id: token_id.to_owned(),
-        })
-    };
+    let hold_of = |claim: &Claim| Hold::of(pin.cid, &claim.party);
     pin.claims().iter().filter_map(hold_of).collect()
 }

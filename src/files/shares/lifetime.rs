@@ -1,21 +1,20 @@
 //! Decides whether a share works, ends it with its content, and brings it back with that.
 //!
 //! A peer that removes something ends its shares before it responds. The [`review`] covers the
-//! removals through Go peers.
+//! removals through Go peers, and the changes whose peer has not got that far.
 
+mod deletion;
+mod follow;
 mod review;
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use cluster_api::acknowledgement::Notice;
 use cluster_api::{Error, Result};
 use cluster_types::go::time::Time;
-use cluster_types::{
-    ChangedFolder, Cid, ContentPath, ListedToken, NameVersion, PartyKind, Pin, PublishedName,
-    ShareRequest, VersionClaim,
-};
+use cluster_types::{Cid, ListedToken, NameVersion, PartyKind, Pin, PublishedName, ShareRequest};
 use parking_lot::Mutex;
 use peer::Peer;
 use peer::ipfs::content::Content;
@@ -24,10 +23,15 @@ use peer::tokens::Tokens;
 use peer::tokens::share::{OpenShare, Root, Share, mark_of};
 use tokio::sync::Notify;
 use tracing::debug;
-use wire::tokens::{ShareEnding, ShareSource, ShareState};
+use wire::tokens::{ShareEnding, ShareSource};
 
-use super::holds::{Hold, Holds};
+use self::follow::{Checked, in_version, shown_version};
+use super::holds::Holds;
+use crate::folders::ClusterHost;
 use crate::names::directory::NameDirectory;
+
+/// How often a visitor's request starts again because the folder has changed meanwhile.
+const MAX_OPENINGS: usize = 3;
 
 /// The lifetimes of shares.
 pub struct Shares {
@@ -36,23 +40,29 @@ pub struct Shares {
     reader: Arc<PinReader>,
     content: Arc<Content>,
     pub(crate) names: Arc<NameDirectory>,
+    host: Arc<ClusterHost>,
     pub(super) holds: Holds,
-    /// For each name, the stamp of the last rollback that has been applied to its shares. The lock is
-    /// never held across an await.
-    applied_rollbacks: Mutex<HashMap<String, u64>>,
+    /// For the ID of each share's token, how far its folder is known to have nothing for it. The
+    /// lock is never held across an await.
+    checked: Mutex<HashMap<String, Checked>>,
     changed: Notify,
 }
 
 impl Shares {
-    pub(crate) fn start(peer: &Peer, names: &Arc<NameDirectory>) -> Arc<Self> {
+    pub(crate) fn start(
+        peer: &Peer,
+        names: &Arc<NameDirectory>,
+        host: &Arc<ClusterHost>,
+    ) -> Arc<Self> {
         let this = Arc::new(Self {
             tokens: Arc::clone(&peer.tokens),
             is_follower: peer.config.follower_mode,
             reader: Arc::clone(&peer.reader),
             content: Arc::clone(&peer.content),
             names: Arc::clone(names),
+            host: Arc::clone(host),
             holds: Holds::new(peer),
-            applied_rollbacks: Mutex::default(),
+            checked: Mutex::default(),
             changed: Notify::new(),
         });
 
@@ -79,7 +89,7 @@ impl Shares {
         };
 
         let mut changes = Vec::new();
-        for share in tokens.active_shares() {
+        for mut share in tokens.active_shares() {
             let is_lost = share.anchor() == Some(before.cid)
                 && share.is_kept_by(before)
                 && !after.is_some_and(|after| share.is_kept_by(after));
@@ -93,50 +103,23 @@ impl Shares {
                 Some(ShareEnding::Pin) => ShareEnding::Final,
                 Some(_) => continue,
             };
-            changes.push(share.with_ending(Some(ending)));
+            share.set_ending(Some(ending));
+            changes.push(share);
         }
-        tokens.set_share_states(changes).await
+        tokens.update_shares(changes).await
     }
 
-    /// Returns what a new share belongs to. `content` is the CID at its path in `pin`.
-    pub(super) async fn source_for(
-        &self,
-        request: &ShareRequest,
-        pin: &Pin,
-        content: Cid,
-    ) -> Result<ShareSource> {
+    /// Returns the ID of the folder that a request names, if it names one. `pin` must be a version.
+    pub(super) async fn id_of(&self, request: &ShareRequest, pin: &Pin) -> Result<Option<String>> {
         let wanted = request.published_name.as_str();
-        let mut claims = pin.claims();
-        claims.retain(|claim| claim.party.kind() != PartyKind::Name && !claim.is_given_up());
-        let owner = claims.first().map(|claim| claim.party.clone());
-        let has_owner = claims.iter().any(|claim| !claim.party.is_internal());
+        if wanted.is_empty() {
+            return Ok(None);
+        }
 
-        let mut versions: Vec<VersionClaim> = pin.version_claims().collect();
-        versions.retain(|version| wanted.is_empty() || version.name == wanted);
-        let latest = versions.into_iter().max_by_key(|version| version.stamp);
-        let needs_name = request.is_latest || !wanted.is_empty();
-
-        match (latest, owner) {
-            (Some(VersionClaim { name, .. }), _) if needs_name || !has_owner => {
-                let found = self.names.get(&name).await?;
-                let since = mark_of(found.as_ref());
-                if request.is_latest {
-                    return Ok(ShareSource::Latest { name, since });
-                }
-
-                let current = found.and_then(|found| found.current);
-                Ok(ShareSource::Version {
-                    name,
-                    content: content.to_string(),
-                    stamp: current.map_or(0, |current| current.stamp),
-                    since,
-                })
+        match self.names.find(wanted).await? {
+            Some(found) if pin.version_claims().any(|claim| claim.name == found.id()) => {
+                Ok(Some(found.id().to_owned()))
             }
-            (_, Some(owner)) if !needs_name => Ok(ShareSource::Pin { owner }),
-            _ if wanted.is_empty() => Err(Error::bad_request(format!(
-                "{} belongs to no published name, so it has no latest version",
-                pin.cid
-            ))),
             _ => Err(Error::bad_request(format!(
                 "{} is not a version of the name {wanted:?}",
                 pin.cid
@@ -144,38 +127,87 @@ impl Shares {
         }
     }
 
-    /// Returns what a share's visitor may read. Fails with the status 404 if it has ended.
-    pub async fn open(&self, share: Share) -> Result<OpenShare> {
-        let name = self.name_of(&share).await?;
-        let share = match (&name, self.tokens.get()) {
-            (Some(name), Some(tokens)) => {
-                // The review tries again, and meanwhile the share gives what was shared.
-                if let Err(cause) = self.apply_rollback(name).await {
-                    debug!(target: "cluster", "cannot apply a rollback to links: {cause}");
-                }
-                tokens.share(&share.token.id).unwrap_or(share)
-            }
-            _ => share,
-        };
-        if !self.works(&share, name.as_ref()).await? {
-            return Err(Error::not_found());
-        }
+    /// Returns what a new share belongs to. `content` is the CID at its path in `pin`, which is a
+    /// version of the folder `id`, if that is given.
+    pub(super) async fn source_for(
+        &self,
+        id: Option<&str>,
+        is_latest: bool,
+        pin: &Pin,
+        content: Cid,
+    ) -> Result<ShareSource> {
+        let mut claims = pin.claims();
+        claims.retain(|claim| claim.party.kind() != PartyKind::Name && !claim.is_given_up());
+        let owner = claims.first().map(|claim| claim.party.clone());
+        let has_owner = claims.iter().any(|claim| !claim.party.is_internal());
 
-        let root = match &share.root {
-            Root::Cid(root) => *root,
-            Root::Name(_) => {
-                // Whoever has changed a folder expects to see that at once.
-                let shown = name.and_then(|name| name.latest.or(name.current));
-                shown.ok_or_else(Error::not_found)?.cid
+        let versions = pin.version_claims();
+        let versions = versions.filter(|version| id.is_none_or(|id| version.name == id));
+        let latest = versions.max_by_key(|version| version.stamp);
+        let needs_name = is_latest || id.is_some();
+
+        match (latest, owner) {
+            (Some(version), _) if needs_name || !has_owner => {
+                let name = version.name;
+                let found = self.names.get(&name).await?;
+                let since = mark_of(found.as_ref());
+                if is_latest {
+                    return Ok(ShareSource::Latest { name, since });
+                }
+
+                let shown = found.as_ref().and_then(shown_version);
+                Ok(ShareSource::Version {
+                    name,
+                    content: content.to_string(),
+                    stamp: shown.map_or(0, |shown| shown.stamp),
+                    since,
+                })
             }
-        };
-        Ok(OpenShare {
-            path: share.path_in(root),
-            content: share.content(),
-        })
+            (_, Some(owner)) if !needs_name => Ok(ShareSource::Pin { owner }),
+            _ => Err(Error::bad_request(format!(
+                "{} belongs to no published name, so it has no latest version",
+                pin.cid
+            ))),
+        }
     }
 
-    /// Marks the shares of a list that do not work although their tokens are active.
+    /// Returns what a share's visitor may read. Fails with the status 404 if it has ended.
+    pub async fn open(&self, mut share: Share) -> Result<OpenShare> {
+        for _ in 0..MAX_OPENINGS {
+            let name = self.name_of(&share).await?;
+            if let Some(name) = &name {
+                match Box::pin(self.follow(name, Some(&share.token.id))).await {
+                    // The review tries again, and meanwhile the share gives what was shared.
+                    Err(cause) if matches!(share.root, Root::Cid(_)) => {
+                        debug!(target: "cluster", "a link cannot follow its file: {cause}");
+                    }
+                    followed => followed?,
+                }
+            }
+
+            share = self.stored(&share).unwrap_or(share);
+            if is_ahead_of(&share, name.as_ref()) {
+                continue;
+            }
+            if !self.works(&share, name.as_ref()).await? {
+                break;
+            }
+
+            let path = match &share.root {
+                Root::Cid(root) => share.path_in(*root),
+                Root::Name(_) => {
+                    let shown = name.as_ref().and_then(shown_version);
+                    in_version(shown.ok_or_else(Error::not_found)?.cid, &share.path)
+                }
+            };
+            let content = share.content();
+            return Ok(OpenShare { path, content });
+        }
+        Err(Error::not_found())
+    }
+
+    /// Marks the shares of a list that do not work although their tokens are active, and gives
+    /// the others their present name and path.
     pub async fn mark_ended(&self, listed: &mut [ListedToken]) -> Result<()> {
         let Some(tokens) = self.tokens.get() else {
             return Ok(());
@@ -198,6 +230,12 @@ impl Shares {
             }
             let name = names.get(&share.name()).and_then(Option::as_ref);
             token.ended = !self.works(&share, name).await?;
+
+            // A fixed share names its version, for as long as its path there is the present one.
+            let shows_name = share.is_moved || matches!(share.root, Root::Name(_));
+            if let Some(name) = name.filter(|_| shows_name && !token.ended) {
+                token.share = share.text_in(&self.names.name_of(&name.name).await?);
+            }
         }
         Ok(())
     }
@@ -224,7 +262,7 @@ impl Shares {
         Ok(claims.iter().any(|claim| !claim.is_expired_at(now)))
     }
 
-    /// Ends the shares of the versions that a client has removed from a name.
+    /// Ends the shares of the versions that a client has removed from the folder with the ID `name`.
     pub(crate) async fn on_removed(&self, name: &str, removed: &[NameVersion]) -> Result<()> {
         let mut shares = self.shares_of(name);
         let left = self.names.get(name).await?;
@@ -244,59 +282,69 @@ impl Shares {
         };
         self.end(shares, &ending).await?;
 
-        // A claim outlives the token of its share if the pinset was imported.
         if left.is_none() {
-            for hold in self.holds.list().await?.iter().filter(|it| it.name == name) {
-                self.holds.release(hold).await?;
-            }
+            self.release_all(name).await?;
         }
         Ok(())
     }
 
-    /// Ends the shares to paths that a change has removed from the version `parent` of a folder.
-    /// Adds their names to the result, and those of the shares that still show such a path.
-    pub(crate) async fn on_paths_removed(
-        &self,
-        paths: &[Vec<Vec<u8>>],
-        parent: &str,
-        changed: &mut ChangedFolder,
-    ) -> Result<()> {
-        let mut shares = self.shares_of(&changed.version.name);
+    /// Ends the shares of a folder that goes to the trash at `stamp`, and returns their names.
+    pub(crate) async fn on_folder_removed(&self, id: &str, stamp: u64) -> Result<Vec<String>> {
+        let mut shares = self.shares_of(id);
         shares.retain(|share| share.ending().is_none());
-        let is_removed = |share: &mut Share| paths.iter().any(|it| share.segments.starts_with(it));
-        let ended: Vec<Share> = shares.extract_if(.., is_removed).collect();
+        let names = shares.iter().map(|it| it.token.name.clone()).collect();
 
-        for share in shares {
-            if self.shows_any(&share, paths).await {
-                changed.remaining_links.push(share.token.name);
-            }
-        }
-
-        changed.ended_links = ended.iter().map(|share| share.token.name.clone()).collect();
-        let ending = ShareEnding::Path {
-            from: parent.to_owned(),
-            stamp: changed.version.stamp,
+        let ending = ShareEnding::Versions {
+            first: stamp,
+            last: stamp,
         };
-        self.end(ended, &ending).await
+        self.end(shares, &ending).await?;
+        self.release_all(id).await?;
+        Ok(names)
     }
 
-    /// Returns whether a share into a version may show one of these paths of its name.
-    async fn shows_any(&self, share: &Share, paths: &[Vec<Vec<u8>>]) -> bool {
-        let below = paths
-            .iter()
-            .filter_map(|it| it.strip_prefix(&share.segments[..]));
-        let Some(root) = share.content() else {
-            return false;
+    /// Gives a folder that is back as `new_id` the shares that it had when it was removed at `stamp`.
+    pub(crate) async fn on_folder_restored(
+        &self,
+        old_id: &str,
+        stamp: u64,
+        new_id: &str,
+        notice: &Notice,
+    ) -> Result<()> {
+        let mut shares = self.shares_of(old_id);
+        let Some(folder) = self.names.get(new_id).await? else {
+            return Ok(());
         };
+        shares.retain(|share| share.since().1 <= stamp && share.belongs_to(&folder));
 
-        for segments in below.map(<[_]>::to_vec).collect::<Vec<_>>() {
-            // A path that cannot be looked up counts as shown, so the user is warned.
-            let found = self.content.find(&ContentPath { root, segments }).await;
-            if !matches!(found, Ok(None)) {
-                return true;
+        let mut undone = Vec::new();
+        let mut waiting = Vec::new();
+        for mut share in shares {
+            let is_undone = is_ended_with_folder(&share, stamp);
+            let ending = share.ending().cloned();
+            let is_in_trash = matches!(ending, Some(ShareEnding::Path { .. }));
+            share.move_to(new_id, share.since(), share.path.clone());
+
+            // One that still works has missed the removal, whose peer must have died.
+            if is_undone || ending.is_none() && old_id != new_id {
+                undone.push(share);
+            } else if is_in_trash && old_id != new_id {
+                share.set_ending(ending);
+                waiting.push(share);
             }
         }
-        false
+
+        self.store(waiting).await?;
+        self.revive(undone, notice).await
+    }
+
+    /// Ends the claims of all shares into a folder. A claim outlives the token of its share if the
+    /// pinset was imported.
+    async fn release_all(&self, id: &str) -> Result<()> {
+        for hold in self.holds.list().await?.iter().filter(|it| it.name == id) {
+            self.holds.release(hold).await?;
+        }
+        Ok(())
     }
 
     /// Brings back the shares that the removal of a pin had ended. `restored` has only the claims
@@ -318,60 +366,9 @@ impl Shares {
         self.revive(shares.collect(), notice).await
     }
 
-    /// If the current version of a name is the result of a rollback, ends the shares whose path that
-    /// has dropped, and brings back those whose version it has returned to.
-    async fn apply_rollback(&self, name: &PublishedName) -> Result<()> {
-        let Some(current) = name.current.as_ref().filter(|it| it.is_rolled_back_to()) else {
-            return Ok(());
-        };
-        let applied = self.applied_rollbacks.lock().get(&name.name).copied();
-        if self.is_follower || applied == Some(current.stamp) {
-            return Ok(());
-        }
-
-        let mut shares = self.shares_of(&name.name);
-        let is_undone = |share: &mut Share| {
-            matches!(share.ending(), Some(ShareEnding::Path { from, stamp })
-                if *from == current.id && *stamp < current.stamp)
-        };
-        let undone = shares.extract_if(.., is_undone).collect();
-        // This runs in the review or for a visitor, and neither waits for a write of its own.
-        Box::pin(self.revive(undone, &Notice::default())).await?;
-
-        let earlier = name.versions.iter().filter(|it| it.was_current());
-        let earlier = earlier.filter(|version| version.stamp < current.stamp);
-        if let Some(left) = earlier.max_by_key(|version| version.stamp) {
-            shares.retain(|share| {
-                matches!(share.source(), ShareSource::Version { stamp, .. } if stamp < current.stamp)
-            });
-            Box::pin(self.end_dropped(shares, left, current)).await?;
-        }
-
-        let mut applied = self.applied_rollbacks.lock();
-        applied.insert(name.name.clone(), current.stamp);
-        Ok(())
-    }
-
-    /// Ends those of `shares` whose path the version `left` has, and `current` has not.
-    async fn end_dropped(
-        &self,
-        shares: Vec<Share>,
-        left: &NameVersion,
-        current: &NameVersion,
-    ) -> Result<()> {
-        let mut dropped = Vec::new();
-        for share in shares.into_iter().filter(|share| share.ending().is_none()) {
-            let has_path = self.content.find(&share.path_in(current.cid)).await?;
-            if has_path.is_none() && self.content.find(&share.path_in(left.cid)).await?.is_some() {
-                dropped.push(share);
-            }
-        }
-
-        let ending = ShareEnding::Path {
-            from: left.id.clone(),
-            stamp: current.stamp,
-        };
-        self.end(dropped, &ending).await
+    /// Reads a share again.
+    fn stored(&self, share: &Share) -> Option<Share> {
+        self.tokens.get()?.share(&share.token.id)
     }
 
     fn shares_of(&self, name: &str) -> Vec<Share> {
@@ -387,42 +384,39 @@ impl Shares {
     /// Ends those of `shares` that have not ended yet, and lets their content go.
     async fn end(&self, mut shares: Vec<Share>, ending: &ShareEnding) -> Result<()> {
         shares.retain(|share| share.ending().is_none());
-        let ended = shares.iter().cloned();
-        let ended = ended.map(|share| share.with_ending(Some(ending.clone())));
-        // The ending is written before the claims go. A share without its claim would be taken for
-        // one whose pin was removed, and only a restore of that pin would bring it back.
-        self.set_states(ended.collect()).await?;
-
-        for hold in shares.iter().filter_map(Hold::of) {
-            self.holds.release(&hold).await?;
+        for share in &mut shares {
+            share.set_ending(Some(ending.clone()));
         }
-        Ok(())
+        self.store(shares).await
     }
 
     /// Makes shares work again, unless their content or their name is gone.
     async fn revive(&self, shares: Vec<Share>, notice: &Notice) -> Result<()> {
         let mut revived = Vec::new();
-        for share in shares {
-            let (share, mut state) = share.with_ending(None);
-            if let (Some(hold), ShareSource::Version { stamp, .. }) =
-                (Hold::of(&share), &mut state.source)
-            {
-                let Some((pin, latest_stamp)) = self.latest_version(&hold.name).await? else {
-                    continue;
-                };
-                match self.content.find(&hold.cid.into()).await {
-                    Err(cause) if cause.is_not_found() => continue,
-                    found => found?,
-                };
-
-                let token = &share.token;
-                let held = self.holds.make(token, &hold.name, hold.cid, &pin, notice);
-                held.await?;
-                *stamp = latest_stamp;
+        for mut share in shares {
+            if self.keep_content(&share, notice).await? {
+                share.set_ending(None);
+                revived.push(share);
             }
-            revived.push((share, state));
         }
-        self.set_states(revived).await
+        self.store(revived).await
+    }
+
+    /// Makes the claim of a share, if it needs one. Returns false if its content or its name is gone.
+    async fn keep_content(&self, share: &Share, notice: &Notice) -> Result<bool> {
+        let Some(hold) = share.hold() else {
+            return Ok(true);
+        };
+        let Some((pin, _)) = self.latest_version(&hold.name).await? else {
+            return Ok(false);
+        };
+        match self.content.find(&hold.cid.into()).await {
+            Err(cause) if cause.is_not_found() => return Ok(false),
+            found => found?,
+        };
+
+        self.holds.make(&share.token, &hold, &pin, notice).await?;
+        Ok(true)
     }
 
     /// Returns the pin and the stamp of the version that was requested last.
@@ -437,11 +431,50 @@ impl Shares {
         Ok(pin.map(|pin| (pin, latest.stamp)))
     }
 
-    async fn set_states(&self, changes: Vec<(Share, ShareState)>) -> Result<()> {
-        match self.tokens.get() {
-            Some(tokens) => tokens.set_share_states(changes).await,
-            None => Ok(()),
+    /// Stores changed shares, and ends the claims that they no longer need.
+    async fn store(&self, shares: Vec<Share>) -> Result<()> {
+        let Some(tokens) = self.tokens.get() else {
+            return Ok(());
+        };
+
+        let mut holds = HashSet::new();
+        for before in shares.iter().filter_map(|share| self.stored(share)) {
+            let own = [before.hold(), before.first_hold()].into_iter().flatten();
+            holds.extend(own.filter(|hold| before.needs(hold)));
         }
+
+        // The ending is written before the claims go. A share without its claim would be taken for
+        // one whose pin was removed, and only a restore of that pin would bring it back.
+        tokens.update_shares(shares).await?;
+        for hold in holds {
+            let share = tokens.share(&hold.token_id);
+            if share.is_some_and(|share| !share.needs(&hold)) {
+                self.holds.release(&hold).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a share has got further than the versions that were read for it. Its path may
+/// be that of another file there.
+fn is_ahead_of(share: &Share, name: Option<&PublishedName>) -> bool {
+    let Some(name) = name else {
+        return false;
+    };
+
+    let latest = name.latest.as_ref().map(|latest| latest.stamp);
+    let is_later = latest.is_some_and(|latest| share.placed_at() > Some(latest));
+    share.name().as_ref() != Some(&name.name) || is_later && matches!(share.root, Root::Name(_))
+}
+
+/// Returns whether a share has ended because its folder was removed at `stamp`. If the review has
+/// noticed that first, it has recorded only its own time.
+fn is_ended_with_folder(share: &Share, stamp: u64) -> bool {
+    match share.ending() {
+        Some(ShareEnding::Versions { first: 0, last }) => *last >= stamp,
+        Some(ShareEnding::Versions { first, last }) => (*first, *last) == (stamp, stamp),
+        _ => false,
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod address;
 mod api;
+mod course;
 mod holds;
 mod lifetime;
 

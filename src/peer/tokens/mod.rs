@@ -300,11 +300,8 @@ impl Tokens {
         loop {
             let now = Time::now();
             let snapshot = Arc::clone(&changes.borrow_and_update());
-            let share = snapshot
-                .set
-                .record(&id)
-                .and_then(|record| record.link.as_ref());
-            if share.is_some_and(|state| state.ending.is_some()) {
+            let share = snapshot.set.record(&id).and_then(share::Share::of);
+            if share.is_some_and(|share| share.ending().is_some()) {
                 return "the link has ended".to_owned();
             }
 

@@ -85,6 +85,7 @@ pub(super) fn issue(
         publish: publish.to_vec(),
         share: String::new(),
         link: None,
+        place: None,
         quota: None,
     };
     (record, secret)
@@ -210,6 +211,11 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
         existing.link = other.link;
     }
 
+    let learns_place = other.place > existing.place;
+    if learns_place {
+        existing.place = other.place;
+    }
+
     let learns_quota = other.quota > existing.quota;
     if learns_quota {
         existing.quota = other.quota;
@@ -220,7 +226,7 @@ fn merge_record(existing: &mut Record, other: Record) -> bool {
     existing.token.revoked_at = revoked_at;
 
     let learns_origin = learns_creator || learns_names || learns_share;
-    learns_origin || learns_state || learns_quota || revoked_at != before
+    learns_origin || learns_state || learns_place || learns_quota || revoked_at != before
 }
 
 impl TokenSet {
@@ -293,6 +299,9 @@ impl TokenSet {
             if let Some(state) = &record.link {
                 digest.update(cluster_types::go::json::to_vec(state));
             }
+            if let Some(place) = &record.place {
+                digest.update(cluster_types::go::json::to_vec(place));
+            }
             if let Some(quota) = &record.quota {
                 digest.update(cluster_types::go::json::to_vec(quota));
             }
@@ -338,6 +347,35 @@ mod tests {
         for earlier_domain in ["", "publish:", "own:"] {
             let earlier_hash = Sha256::digest(format!("{earlier_domain}{secret}"));
             assert_ne!(hex::encode(earlier_hash), record.sha256);
+        }
+    }
+
+    #[test]
+    fn moved_share_is_closed_to_release_0_4_and_survives_its_copy() {
+        use wire::tokens::{NameMark, ShareEnding};
+
+        use crate::tokens::share::Share;
+
+        let plain = issued(&mut StdRng::seed_from_u64(1), "7d");
+        let (mut record, _) = into_share(plain, "docs/a".into());
+        let mut share = Share::of(&record).unwrap();
+        share.move_to("docs", NameMark::default(), vec![b"b".to_vec()]);
+        share.set_ending(None);
+        assert!(share.store_in(&mut record));
+        let copy = Record {
+            place: None,
+            ..record.clone()
+        };
+        let ending = Share::of(&copy).unwrap().ending().cloned();
+        assert_eq!(ending, Some(ShareEnding::Final));
+
+        for records in [[record.clone(), copy.clone()], [copy, record]] {
+            let mut set = TokenSet::default();
+            set.merge(records.to_vec(), NOW);
+
+            let merged = set.records().find_map(Share::of).unwrap();
+            assert_eq!(merged.ending(), None);
+            assert_eq!(merged.path, [b"b"]);
         }
     }
 

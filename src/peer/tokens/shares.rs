@@ -7,7 +7,7 @@ use cluster_types::go::time::Time;
 use cluster_types::{Cid, CreatedToken, Token, TokenRequest};
 use tokio::sync::watch;
 use tracing::info;
-use wire::tokens::{Record, ShareState};
+use wire::tokens::{Record, SharePlace, ShareState};
 
 use super::registry::Snapshot;
 use super::set::{self, MAX_SHARE_BYTES, MAX_TOKENS, TokenSet};
@@ -51,9 +51,11 @@ impl Tokens {
         &self,
         NewShare { mut record, secret }: NewShare,
         state: ShareState,
+        place: Option<SharePlace>,
     ) -> Result<CreatedToken> {
         let share = record.share.clone();
         record.link = Some(state);
+        record.place = place;
         let created = self.store((record, secret)).await?;
 
         info!(target: "cluster", "created the link {} to {share}", created.details.name);
@@ -104,19 +106,18 @@ impl Tokens {
         TokenChanges(self.registry.subscribe())
     }
 
-    /// Gives shares other states. A share whose revision has changed since it was read is skipped.
-    pub async fn set_share_states(&self, changes: Vec<(Share, ShareState)>) -> Result<()> {
-        if changes.is_empty() {
+    /// Stores shares that were changed. One whose record has changed since it was read is skipped.
+    pub async fn update_shares(&self, shares: Vec<Share>) -> Result<()> {
+        if shares.is_empty() {
             return Ok(());
         }
 
         let changed = self.change(move |set| {
             let mut records = Vec::new();
-            for (read, state) in changes {
-                let unchanged = set.record(&read.token.id);
-                if let Some(record) = unchanged.filter(|record| record.link == read.state) {
-                    let mut record = record.clone();
-                    record.link = Some(state);
+            for share in shares {
+                if let Some(mut record) = set.record(&share.token.id).cloned()
+                    && share.store_in(&mut record)
+                {
                     records.push(record);
                 }
             }
@@ -133,10 +134,7 @@ pub(super) fn check_room_for(new: &Record, set: &TokenSet) -> Result<()> {
     }
 
     let shares = set.records().filter(|record| !record.share.is_empty());
-    let n_bytes: usize = shares
-        .chain([new])
-        .map(|record| record.share.len() + MAX_STATE_BYTES)
-        .sum();
+    let n_bytes: usize = shares.chain([new]).map(n_share_bytes).sum();
     if n_bytes > MAX_TOKENS * MAX_SHARE_BYTES {
         return Err(Error::bad_request(
             "the cluster has too many links with long paths; a link counts until a week after it \
@@ -144,4 +142,11 @@ pub(super) fn check_room_for(new: &Record, set: &TokenSet) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Returns the most that a share adds to the record of its token.
+fn n_share_bytes(record: &Record) -> usize {
+    let moved = record.place.as_ref().and_then(|place| place.moved.as_ref());
+    let n_moved_bytes = moved.map_or(0, |moved| moved.path.len() + MAX_STATE_BYTES);
+    record.share.len() + MAX_STATE_BYTES + n_moved_bytes
 }

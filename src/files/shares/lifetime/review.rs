@@ -10,17 +10,16 @@ use std::time::Duration;
 
 use cluster_api::Result;
 use cluster_api::acknowledgement::Notice;
-use cluster_types::{Cid, PeerId, ShareRequest};
+use cluster_types::{Cid, PeerId};
 use members::{PinsetSync, PinsetUse};
 use peer::Peer;
 use peer::tokens::Tokens;
-use peer::tokens::share::{Root, Share, mark_of};
+use peer::tokens::share::{Hold, Root, Share, mark_of};
 use placement::{Placement, n_closer};
 use tokio::time::sleep;
 use tracing::{debug, info};
 use wire::tokens::{ShareEnding, ShareSource, ShareState};
 
-use super::super::holds::Hold;
 use super::{Shares, has_lost_name};
 use crate::names::publisher::now_micros;
 
@@ -29,6 +28,14 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 
 /// Delay after a step has failed, or was left to another member.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// The ID of a share's token, and its claim. A share that moves gets another claim, which can
+/// arrive after its state.
+type Sighting = (String, Option<Hold>);
+
+fn sighting_of(share: &Share) -> Sighting {
+    (share.token.id.clone(), share.hold())
+}
 
 pub(super) struct Review {
     peer: PeerId,
@@ -39,8 +46,8 @@ pub(super) struct Review {
     overdue: HashSet<String>,
     /// The IDs of those whose steps the present round has left.
     left: HashSet<String>,
-    /// The IDs of the shares whose pin or name this peer has had since its start.
-    seen: HashSet<String>,
+    /// The shares whose pin or name this peer has had since its start.
+    seen: HashSet<Sighting>,
 }
 
 impl Review {
@@ -97,7 +104,7 @@ impl Review {
         // A step that fails does not hold up the others.
         let mut result = self.adopt_all(tokens, &holds).await;
         result = result.and(self.end_orphans(tokens).await);
-        result = result.and(self.apply_rollbacks(tokens).await);
+        result = result.and(self.follow_all(tokens).await);
         result.and(self.release_unneeded(tokens, &holds).await)
     }
 
@@ -115,25 +122,25 @@ impl Review {
     async fn adopt_all(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         let mut result = Ok(());
         let mut adopted = Vec::new();
-        for share in tokens.active_shares() {
+        for mut share in tokens.active_shares() {
             if share.state.is_some() {
                 continue;
             }
 
             match self.derive_source(&share, holds).await {
                 Ok(Some(source)) => {
-                    let state = ShareState {
+                    share.state = Some(ShareState {
                         revision: 0,
                         ending: None,
                         source,
-                    };
-                    adopted.push((share, state));
+                    });
+                    adopted.push(share);
                 }
                 Ok(None) => {}
                 Err(cause) => result = Err(cause),
             }
         }
-        result.and(tokens.set_share_states(adopted).await)
+        result.and(tokens.update_shares(adopted).await)
     }
 
     /// Finds out what a share was shared from, and makes its claim if it needs one.
@@ -168,18 +175,18 @@ impl Review {
         }
 
         // A name outlasts a pin that somebody has added to keep one of its versions.
-        let mut request = ShareRequest::new(path);
         let latest = pin.version_claims().max_by_key(|claim| claim.stamp);
-        request.published_name = latest.map(|claim| claim.name).unwrap_or_default();
+        let id = latest.as_ref().map(|claim| claim.name.as_str());
 
         let shares = &self.shares;
-        let source = shares.source_for(&request, &pin, content).await?;
+        let source = shares.source_for(id, false, &pin, content).await?;
         if let ShareSource::Version { name, .. } = &source {
+            let hold = Hold::new(content, name, &share.token);
             let notice = Notice::default();
-            let held = shares
+            shares
                 .holds
-                .make(&share.token, name, content, &pin, &notice);
-            held.await?;
+                .make(&share.token, &hold, &pin, &notice)
+                .await?;
         }
         Ok(Some(source))
     }
@@ -188,20 +195,20 @@ impl Review {
     async fn end_orphans(&mut self, tokens: &Tokens) -> Result<()> {
         let mut shares = tokens.active_shares();
         shares.retain(|share| share.ending().is_none());
-        let ids: HashSet<&String> = shares.iter().map(|share| &share.token.id).collect();
-        self.seen.retain(|id| ids.contains(id));
+        let working: HashSet<Sighting> = shares.iter().map(sighting_of).collect();
+        self.seen.retain(|sighting| working.contains(sighting));
 
         let mut orphans = Vec::new();
         for share in shares {
             if self.find_loss(&share).await?.is_some() {
                 orphans.push(share);
             } else {
-                self.seen.insert(share.token.id);
+                self.seen.insert(sighting_of(&share));
             }
         }
 
         // A share can arrive before its pin, which any member may have.
-        let is_unseen = |share: &Share| !self.seen.contains(&share.token.id);
+        let is_unseen = |share: &Share| !self.seen.contains(&sighting_of(share));
         if orphans.iter().any(is_unseen) && !self.has_changes_of_all().await {
             for share in orphans.extract_if(.., |share| is_unseen(share)) {
                 debug!(target: "cluster", "the link {} waits for its pin", share.token.name);
@@ -218,7 +225,7 @@ impl Review {
         let holds = self.shares.holds.list().await?;
 
         let mut ended = Vec::new();
-        for share in orphans {
+        for mut share in orphans {
             let awaits_adoption =
                 share.state.is_none() && holds.iter().any(|hold| hold.token_id == share.token.id);
             if let Some(ending) = self
@@ -228,10 +235,11 @@ impl Review {
             {
                 let name = &share.token.name;
                 info!(target: "cluster", "the link {name} ends, because its content was removed");
-                ended.push(share.with_ending(Some(ending)));
+                share.set_ending(Some(ending));
+                ended.push(share);
             }
         }
-        tokens.set_share_states(ended).await
+        tokens.update_shares(ended).await
     }
 
     /// Returns whether every member that can write has confirmed that this peer has its changes.
@@ -277,29 +285,25 @@ impl Review {
         Ok((!is_kept).then_some(ShareEnding::Pin))
     }
 
-    async fn apply_rollbacks(&self, tokens: &Tokens) -> Result<()> {
-        let shared_names: HashSet<String> = tokens
-            .active_shares()
-            .iter()
-            .filter_map(Share::name)
-            .collect();
-        self.shares
-            .applied_rollbacks
-            .lock()
-            .retain(|name, _| shared_names.contains(name));
+    /// Applies the events and rollbacks that the shares have missed.
+    async fn follow_all(&self, tokens: &Tokens) -> Result<()> {
+        let shares = tokens.active_shares();
+        let shared_names: HashSet<String> = shares.iter().filter_map(Share::name).collect();
+        let ids: HashSet<&String> = shares.iter().map(|share| &share.token.id).collect();
+        self.shares.checked.lock().retain(|id, _| ids.contains(id));
 
         let mut result = Ok(());
         for name in &shared_names {
             let found = self.shares.names.all.borrow().get(name).cloned();
             if let Some(found) = found {
-                result = result.and(self.shares.apply_rollback(&found).await);
+                result = result.and(Box::pin(self.shares.follow(&found, None)).await);
             }
         }
         result
     }
 
-    /// Releases the claims of shares that have ended or were revoked. One whose share is unknown
-    /// expires by itself.
+    /// Releases the claims of shares that have ended, have moved or were revoked. One whose share
+    /// is unknown expires by itself.
     async fn release_unneeded(&mut self, tokens: &Tokens, holds: &[Hold]) -> Result<()> {
         for hold in holds {
             let Some(share) = tokens.share(&hold.token_id) else {
@@ -308,8 +312,8 @@ impl Review {
 
             let is_due = if share.token.revoked_at.is_some() {
                 self.has_turn(&hold.cid, &hold.token_id)
-            } else if share.ending().is_some() {
-                // A share that is being brought back gets its claim first, so all members wait.
+            } else if is_unneeded(hold, &share) {
+                // A share that moves or is brought back gets its claim first, so all members wait.
                 self.left.insert(hold.token_id.clone());
                 self.overdue.contains(&hold.token_id)
             } else {
@@ -320,5 +324,15 @@ impl Review {
             }
         }
         Ok(())
+    }
+}
+
+fn is_unneeded(hold: &Hold, share: &Share) -> bool {
+    // A record that has come through a peer of release 0.4.0 lacks the state of a moved share.
+    let may_lack_move = hold.is_moved && !share.is_moved;
+    match share.ending() {
+        None => share.is_moved && !share.needs(hold),
+        Some(ShareEnding::Final) => !may_lack_move,
+        Some(_) => true,
     }
 }
