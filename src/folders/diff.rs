@@ -1,6 +1,6 @@
 //! Compares two versions, and infers what has happened between them if no request says so.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cluster_types::Cid;
 use ipld::edit::{self, CidFormat, Item};
@@ -55,6 +55,42 @@ impl Job<'_> {
 
         lines.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(lines)
+    }
+
+    /// Like [`Self::diff`], with a line at or above each path of the events. Another file can take a
+    /// path with equal content, and deleting one of the two must not affect the other.
+    pub(crate) async fn diff_with(
+        &self,
+        before: Cid,
+        after: Cid,
+        events: &[Event],
+    ) -> Result<Vec<Line>> {
+        let mut lines = BTreeMap::new();
+        for line in self.diff(before, after).await? {
+            lines.insert(line.path.clone(), line);
+        }
+
+        let (before, after) = (self.root_item(before).await?, self.root_item(after).await?);
+        for path in events.iter().flat_map(Event::paths) {
+            if (0..=path.len()).any(|n| lines.contains_key(&path[..n])) {
+                continue;
+            }
+
+            let below = lines.range(path.clone()..).map(|(own, _)| own.clone());
+            let below: Vec<Names> = below.take_while(|own| own.starts_with(path)).collect();
+            for own in &below {
+                lines.remove(own);
+            }
+
+            let (old, new) = (
+                self.lookup(before, path).await?,
+                self.lookup(after, path).await?,
+            );
+            if old.is_some() || new.is_some() {
+                lines.insert(path.clone(), Line::new(path.clone(), old, new));
+            }
+        }
+        Ok(lines.into_values().collect())
     }
 
     /// Returns whether both are directories that differ only in their entries.

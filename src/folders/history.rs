@@ -84,13 +84,13 @@ impl Dates {
     }
 }
 
-/// How a file has left a path.
-#[derive(PartialEq, Eq)]
-pub(crate) enum Exit {
-    /// It has gone to the trash, or a publication has dropped it.
-    Ended,
-    /// It lives on elsewhere.
-    Moved,
+/// A file that has left a path.
+pub(crate) struct Exit {
+    pub(crate) end: End,
+    /// The stamp of the first version without it.
+    stamp: u64,
+    /// Whether it lives on elsewhere. Otherwise it was removed, or a publication has dropped it.
+    pub(crate) has_moved: bool,
 }
 
 impl Job<'_> {
@@ -107,11 +107,15 @@ impl Job<'_> {
         let live = self.resolve(latest.cid, path).await?;
         let mut ends = Vec::new();
         if let Some((stored, _)) = &live {
-            ends.push((End::Path(latest.stamp, stored.clone()), PathState::Current));
+            ends.push((
+                End::Path(latest.stamp, stored.clone()),
+                u64::MAX,
+                PathState::Current,
+            ));
         }
-        for (end, exit) in self.exits(&timeline, &spellings).await? {
-            if exit == Exit::Ended || live.is_none() {
-                ends.push((end, PathState::Removed));
+        for exit in self.exits(&timeline, &spellings).await? {
+            if !exit.has_moved || live.is_none() {
+                ends.push((exit.end, exit.stamp, PathState::Removed));
             }
         }
 
@@ -125,7 +129,7 @@ impl Job<'_> {
     pub async fn history_of(&self, target: &Target) -> Result<History> {
         let folder = self.existing().await?;
         let timeline = self.timeline(&folder).await?;
-        let ends = vec![(target.0.clone(), PathState::Replaced)];
+        let ends = vec![(target.0.clone(), u64::MAX, PathState::Replaced)];
         self.trace_each(&folder, &timeline, ends).await
     }
 
@@ -144,11 +148,7 @@ impl Job<'_> {
     }
 
     /// Returns the files that have left one of some paths, the latest first.
-    pub(crate) async fn exits(
-        &self,
-        timeline: &Timeline,
-        paths: &[Names],
-    ) -> Result<Vec<(End, Exit)>> {
+    pub(crate) async fn exits(&self, timeline: &Timeline, paths: &[Names]) -> Result<Vec<Exit>> {
         let mut exits = Vec::new();
         for entry in timeline.entries().rev() {
             for path in paths {
@@ -158,13 +158,14 @@ impl Job<'_> {
         Ok(exits)
     }
 
-    async fn exit(
-        &self,
-        timeline: &Timeline,
-        entry: &Entry,
-        path: &Names,
-    ) -> Result<Option<(End, Exit)>> {
-        let earlier = End::Path(entry.from.stamp, path.clone());
+    async fn exit(&self, timeline: &Timeline, entry: &Entry, path: &Names) -> Result<Option<Exit>> {
+        let earlier = || End::Path(entry.from.stamp, path.clone());
+        let exit = |end, has_moved| Exit {
+            end,
+            stamp: entry.to.stamp,
+            has_moved,
+        };
+
         for event in &entry.events {
             let Some(rest) = path.strip_prefix(&event.path[..]) else {
                 continue;
@@ -174,11 +175,11 @@ impl Job<'_> {
                 EventKind::Removed { content, .. } => {
                     let found = self.lookup(content.into(), rest).await?;
                     let end = End::Event(event.key.clone(), Marks::of(rest));
-                    return Ok(found.map(|_| (end, Exit::Ended)));
+                    return Ok(found.map(|_| exit(end, false)));
                 }
                 EventKind::Moved { .. } | EventKind::Left => {
                     let found = self.state(timeline, entry.from.stamp, path).await?;
-                    return Ok(found.map(|_| (earlier, Exit::Moved)));
+                    return Ok(found.map(|_| exit(earlier(), true)));
                 }
                 EventKind::Arrived { .. } => {}
             }
@@ -189,22 +190,24 @@ impl Job<'_> {
         };
         let is_dropped = self.before(line, path).await?.is_some()
             && !self.exists_after(timeline, entry, line, path).await?;
-        Ok(is_dropped.then_some((earlier, Exit::Ended)))
+        Ok(is_dropped.then(|| exit(earlier(), false)))
     }
 
-    /// Lists the versions of one file after another. The last version of each gets the given state.
+    /// Lists the versions of one file after another, each up to a stamp. Its last version gets the
+    /// given state.
     async fn trace_each(
         &self,
         folder: &Folder,
         timeline: &Timeline,
-        ends: Vec<(End, PathState)>,
+        ends: Vec<(End, u64, PathState)>,
     ) -> Result<History> {
         let revivals = self.revivals(timeline).await?;
         let mut history = History::default();
         let mut visited = HashSet::new();
 
-        for (end, state) in ends {
+        for (end, stamp, state) in ends {
             let mut trace = Trace::new(self, timeline, &revivals);
+            trace.begin_at(stamp);
             trace.add(end);
             let mut found = self
                 .contents(folder, timeline, &mut trace, &mut visited)

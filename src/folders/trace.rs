@@ -83,6 +83,11 @@ impl<'a> Trace<'a> {
         }
     }
 
+    /// Leaves out the entries after a stamp, in a walk that has not begun.
+    pub(crate) const fn begin_at(&mut self, stamp: u64) {
+        self.stamp = stamp;
+    }
+
     /// Returns the stamp of the next version that has some of the files.
     pub(crate) async fn next(&mut self) -> Result<Option<u64>> {
         let nodes = &self.timeline.nodes;

@@ -374,11 +374,12 @@ impl Job<'_> {
             stamp: lineage.stamp,
             number: lineage.number,
         };
+        let lines = self.diff_with(before, root, &events).await?;
         let entry = Entry {
             author: lineage.author.clone(),
             events,
             is_tentative: true,
-            ..Entry::new(from, to, Kind::Change, Some(self.diff(before, root).await?))
+            ..Entry::new(from, to, Kind::Change, Some(lines))
         };
         self.store_entries([Arc::new(entry)], to.stamp / DAY, placement)
             .await

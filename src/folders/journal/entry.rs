@@ -211,6 +211,15 @@ impl Entry {
 }
 
 impl Event {
+    /// Returns its path, and for a move the target.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Names> {
+        let target = match &self.kind {
+            EventKind::Moved { to } => Some(to),
+            _ => None,
+        };
+        [&self.path].into_iter().chain(target)
+    }
+
     /// Returns what has gone to the trash, if this is a removal.
     pub const fn removed_content(&self) -> Option<Content> {
         match self.kind {

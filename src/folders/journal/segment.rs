@@ -52,7 +52,7 @@ impl Segment {
 /// The segments that have been read, and their union.
 #[derive(Default)]
 pub(crate) struct Journal {
-    /// In the order of their days, and then of their first entries.
+    /// In the order of their days.
     pub(crate) segments: Vec<Segment>,
     /// The highest revision of each entry, and the CID of a segment that has it.
     pub(crate) entries: BTreeMap<Key, (Arc<Entry>, Cid)>,
@@ -90,9 +90,7 @@ impl Job<'_> {
             journal.segments.push(Segment { pin, chunks });
         }
 
-        let first_stamp = |segment: &Segment| segment.entries().map(|it| it.to.stamp).min();
-        let segments = &mut journal.segments;
-        segments.sort_by_cached_key(|segment| (segment.pin.day, first_stamp(segment)));
+        journal.segments.sort_by_key(|segment| segment.pin.day);
 
         // Release 0.4.0 leaves the journal behind when it removes a folder.
         let born = folder.born().unwrap_or(0);

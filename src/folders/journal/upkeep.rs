@@ -46,7 +46,8 @@ impl Job<'_> {
         Ok(progress)
     }
 
-    async fn combine_day(
+    /// Adds entries to the largest segment of a day, and releases the segments that it contains.
+    pub(crate) async fn combine_day(
         &self,
         day: u64,
         mut segments: Vec<&Segment>,
@@ -75,8 +76,10 @@ impl Job<'_> {
         }
 
         let now = self.host.now();
-        let has_waited = |entry: &&Arc<Entry>| now.saturating_sub(entry.to.stamp) >= BATCH_DELAY;
-        if new.is_empty() && lacking.len() < BATCH_SEGMENTS && !lacking.iter().any(has_waited) {
+        let is_due = |entry: &&Arc<Entry>| {
+            entry.revision > 0 || now.saturating_sub(entry.to.stamp) >= BATCH_DELAY
+        };
+        if new.is_empty() && lacking.len() < BATCH_SEGMENTS && !lacking.iter().any(is_due) {
             return Ok(progress);
         }
 

@@ -1,14 +1,14 @@
 //! Deletes files for good: from every version, from the journal and from the packs.
 //!
 //! A [`Plan`] says where the files were. The pinned versions are replaced first, and the journal from
-//! its oldest part on. So the entries by which the files are found are the last to change, and an
+//! its oldest day on. So the entries by which the files are found are the last to change, and an
 //! interrupted deletion can be repeated.
 
 mod merges;
 mod older;
 mod plan;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cluster_types::{Cid, FolderHold, Party, VersionClaim};
@@ -19,7 +19,7 @@ use crate::Job;
 use crate::error::Result;
 use crate::folder::{DayPin, Folder, Version, time_of};
 use crate::host::{Need, Progress};
-use crate::journal::{Entry, Event, EventKind, Kind, Line};
+use crate::journal::{Entry, Event, EventKind, Key, Kind, Segment};
 use crate::marks::Marks;
 use crate::path::joined;
 
@@ -41,21 +41,43 @@ impl Job<'_> {
             return Ok(progress);
         }
 
-        for segment in &self.read_journal(&folder, 0).await?.segments {
-            let mut changes = BTreeMap::new();
-            for entry in segment.entries() {
-                let purged = self.purged_entry(entry, plan).await?;
-                changes.extend(purged.map(|it| (entry.key(), Some(Arc::new(it)))));
-            }
-
-            // Another round shows that no other peer has written an unchanged copy meanwhile.
-            if !changes.is_empty() {
-                self.change_segment(&folder, segment, changes).await?;
-                progress = Progress::Waiting;
-            }
+        let journal = self.read_journal(&folder, 0).await?;
+        for segments in journal.segments.chunk_by(|a, b| a.pin.day == b.pin.day) {
+            progress &= self.purge_day(segments, plan).await?;
             self.editor.retain([]);
         }
         Ok(progress)
+    }
+
+    /// Revises all entries of a day in one write. If only some were revised, the files could no longer
+    /// be followed through the others.
+    async fn purge_day(&self, segments: &[Segment], plan: &Plan) -> Result<Progress> {
+        let entries = || segments.iter().flat_map(Segment::entries);
+        let mut revisions: HashMap<Key, u32> = HashMap::new();
+        for entry in entries() {
+            let highest = revisions.entry(entry.key()).or_default();
+            *highest = entry.revision.max(*highest);
+        }
+
+        let mut has_files = false;
+        let mut revised = Vec::new();
+        for entry in entries() {
+            let purged = self.purged_entry(entry, plan).await?;
+            has_files |= purged.is_some();
+            if revisions.get(&entry.key()) == Some(&entry.revision) {
+                revised.extend(purged.map(Arc::new));
+            }
+        }
+
+        let Some(first) = segments.first().filter(|_| has_files) else {
+            return Ok(Progress::Done);
+        };
+        let DayPin { day, placement, .. } = &first.pin;
+        self.combine_day(*day, segments.iter().collect(), revised, placement)
+            .await?;
+
+        // Another round shows that no other peer has written an unchanged copy meanwhile.
+        Ok(Progress::Waiting)
     }
 
     /// Returns what is at a path without what is marked, or `None` if nothing is left of it.
@@ -170,9 +192,17 @@ impl Job<'_> {
         let (before, after) = (before.unwrap_or(&unmarked), after.unwrap_or(&unmarked));
         if let Some(lines) = &mut purged.lines {
             for line in lines.iter_mut() {
-                self.purge_line(line, before, after).await?;
+                if let Some(content) = line.before {
+                    let rest = self.strip(content.into(), &line.path, before).await?;
+                    line.before = rest.map(Into::into);
+                }
+
+                // Rebuilding puts back a directory around what is spared, until its first line.
+                let is_spared = plan.spared_directories.contains(&line.path);
+                line.after
+                    .take_if(|_| !is_spared && after.part(&line.path).is_full());
             }
-            lines.retain(|line| line.before != line.after);
+            lines.retain(|line| line.before.is_some() || line.after.is_some());
         }
 
         for event in std::mem::take(&mut purged.events) {
@@ -188,15 +218,6 @@ impl Job<'_> {
         let is_changed = purged != *entry;
         purged.revision = purged.revision.saturating_add(1);
         Ok(is_changed.then_some(purged))
-    }
-
-    async fn purge_line(&self, line: &mut Line, before: &Marks, after: &Marks) -> Result<()> {
-        if let Some(content) = line.before {
-            let rest = self.strip(content.into(), &line.path, before).await?;
-            line.before = rest.map(Into::into);
-        }
-        line.after.take_if(|_| after.part(&line.path).is_full());
-        Ok(())
     }
 
     /// Returns an event without the marked part of its subject, unless nothing is left of that.

@@ -8,7 +8,6 @@ use cluster_types::Cid;
 use crate::Job;
 use crate::error::{Error, Result};
 use crate::folder::Folder;
-use crate::history::Exit;
 use crate::journal::{Entry, FileAt, Key};
 use crate::marks::Marks;
 use crate::path::{FolderPath, Names};
@@ -25,6 +24,8 @@ pub struct Plan {
     pub(super) events: HashMap<String, Marks>,
     /// The entries of versions that have failed, if they may keep some of the files.
     pub(super) abandoned: HashSet<Key>,
+    /// The paths of deleted directories that have at some time had something that stays.
+    pub(super) spared_directories: HashSet<Names>,
     pub(super) places: BTreeSet<FileAt>,
     /// The stamps of all versions that have had some of the files.
     stamps: HashSet<u64>,
@@ -62,6 +63,13 @@ impl Plan {
 
         for entry in &node.outgoing {
             self.lines.entry(entry.key()).or_default().0 = within(entry, marks);
+
+            let gone = entry.lines().iter().filter(|line| line.before.is_some());
+            for line in gone.filter(|line| !marks.part(&line.path).is_full()) {
+                let above = (1..line.path.len()).map(|n| &line.path[..n]);
+                let marked = above.filter(|path| marks.has(path));
+                self.spared_directories.extend(marked.map(<[_]>::to_vec));
+            }
         }
         for entry in &node.incoming {
             self.lines.entry(entry.key()).or_default().1 = within(entry, marks);
@@ -102,9 +110,9 @@ impl Job<'_> {
         };
 
         let exits = self.exits(&timeline, &spellings).await?;
-        let has_moved = exits.iter().any(|(_, exit)| *exit == Exit::Moved);
-        let ended = exits.into_iter().filter(|(_, exit)| *exit == Exit::Ended);
-        let mut targets: Vec<Target> = ended.map(|(end, _)| Target(end)).collect();
+        let has_moved = exits.iter().any(|exit| exit.has_moved);
+        let ended = exits.into_iter().filter(|exit| !exit.has_moved);
+        let mut targets: Vec<Target> = ended.map(|exit| Target(exit.end)).collect();
         for part in timeline.parts.iter().filter(|_| !has_moved) {
             for path in &spellings {
                 if self.lookup(part.tree, path).await?.is_some() {

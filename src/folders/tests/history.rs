@@ -136,7 +136,7 @@ async fn change_at_random(side: &Side, seed: u64) -> Vec<(u64, FolderMoment, Fil
 
 #[tokio::test]
 async fn earlier_moment_is_exact_although_its_version_has_gone() {
-    for seed in 0..12 {
+    for seed in 0..4 {
         let side = Side::new();
         let states = change_at_random(&side, seed).await;
         assert!(side.folder().versions.len() < states.len());

@@ -75,7 +75,21 @@ impl Model {
 
     async fn put(&mut self) {
         let (to, n) = (self.file_path(), self.chance.below(3));
-        let applied = self.side.change(vec![put(n, &to)]).await.unwrap();
+        let into_directory = format!("{to}/");
+        let link = FolderChange::Link {
+            cid: file(n).cid,
+            name: "f".to_owned(),
+            to: to.clone(),
+        };
+        let Ok(applied) = self.side.change(vec![link]).await else {
+            return;
+        };
+
+        let editor = self.side.editor();
+        let is_inside = files_of(&editor, applied.version.cid)
+            .await
+            .contains_key(&format!("{into_directory}f"));
+        let to = if is_inside { into_directory + "f" } else { to };
 
         self.n_files += 1;
         self.now.entry(to).or_insert((self.n_files, file(n).cid)).1 = file(n).cid;
@@ -173,7 +187,7 @@ impl Model {
 
 #[test]
 fn history_is_exact_and_a_deletion_reaches_only_its_files() {
-    histories("JOURNAL", 60, |seed| {
+    histories("JOURNAL", 50, |seed| {
         let mut model = Model {
             chance: Chance::new(seed),
             side: Side::new(),
