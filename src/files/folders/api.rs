@@ -3,153 +3,199 @@
 
 use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, Result};
 use cluster_types::{
-    ChangedFolder, Cid, FileQuery, FolderChange, FolderRequest, Format, MAX_KEEP, NameMatch,
-    PartyKind, PeerId, Pin, PinMode, PinOptions, PinQuery, check_published_name,
+    ChangedFolder, Cid, FolderRequest, Format, MAX_KEEP, PeerId, PinMode, PinOptions,
 };
-use folders::{Folder, FolderPath, Host as _, Placement, Request, check_changes};
+use folders::{Event, Placement, Request, Step, check_steps};
 use peer::acknowledgement::{Brought, Content, Write};
 use peer::refuse_follower;
 use peer::uploads::add::Staged;
 use state::consensus::operation;
 
 use super::coordinator::Outcome;
-use super::copies::Copies;
+use super::copies::{Copies, Sources};
+use super::opening::{Opened, no_folder};
+use super::uploads;
 use crate::View;
+use crate::names::FolderId;
+use crate::names::publisher::author_of;
 
-/// Number of pins that are examined for each way in which they can have a name.
-const MAX_NAMESAKES: usize = 100;
+/// What a request asks for, besides its steps. See [`FolderRequest`].
+#[derive(Default)]
+pub(crate) struct Settings {
+    pub(crate) expect: Option<String>,
+    pub(crate) keep: Option<u32>,
+    pub(crate) options: PinOptions,
+    /// Content of the cluster that is stored first, because the steps bring it back.
+    pub(crate) also_stored: Vec<Cid>,
+}
+
+impl Settings {
+    /// Returns whether these settings ask for anything that a folder keeps, or must refuse.
+    pub(crate) fn has_options(&self) -> bool {
+        let options = &self.options;
+        self.keep.is_some() || has_placement(options) || check_options(options).is_err()
+    }
+}
+
+/// The result of some steps.
+pub(crate) struct Changed {
+    pub(crate) folder: ChangedFolder,
+    /// What the steps have moved, removed and restored, in order.
+    pub(crate) events: Vec<Event>,
+    /// Whether what they have removed can be restored. A folder that keeps a number of versions has
+    /// no trash.
+    pub(crate) has_trash: bool,
+}
 
 impl View {
+    /// Applies changes whose paths start at the top of one folder.
     pub(crate) async fn apply_changes(
         &self,
         name: &str,
         wanted: FolderRequest,
         upload: Option<FolderUpload>,
     ) -> Result<ChangedFolder> {
-        let folders = &self.layer.folders;
+        let steps: Vec<Step> = wanted.changes.into_iter().map(Step::Change).collect();
+        let settings = Settings {
+            expect: wanted.expect,
+            keep: wanted.keep,
+            options: wanted.options,
+            ..Settings::default()
+        };
         refuse_follower(&self.peer.config)?;
-        check_request(name, &wanted, upload.as_ref())?;
-        for cid in linked_cids(&wanted) {
-            Box::pin(self.check_publishers_source(&cid)).await?;
-        }
+        check_request(&steps, &settings, upload.is_some())?;
+        check_upload(upload.as_ref())?;
 
-        let folder = self.folder_to_change(name, &wanted.changes).await?;
-        let earlier = folder.latest().map(|latest| &latest.placement);
-        let placement = self.place(earlier, &wanted.options).await?;
+        let opened = self.open_folder(name).await?;
+        if !opened.folder.exists {
+            self.refuse_namesake(name).await?;
+        }
+        let changed = Box::pin(self.apply_to(&opened, steps, &settings, upload)).await?;
+        Ok(changed.folder)
+    }
+
+    /// Makes one version of a folder, and updates the links to what it has moved or removed.
+    pub(crate) async fn apply_steps(
+        &self,
+        folder: &FolderId,
+        steps: Vec<Step>,
+        settings: &Settings,
+        upload: Option<FolderUpload>,
+    ) -> Result<Changed> {
+        refuse_follower(&self.peer.config)?;
+        check_request(&steps, settings, upload.is_some())?;
+        check_upload(upload.as_ref())?;
+
+        let opened = self.open_by_id(folder.clone()).await?;
+        Box::pin(self.apply_to(&opened, steps, settings, upload)).await
+    }
+
+    /// Like [`Self::apply_steps`], for a request that has passed [`check_request`] and
+    /// [`check_upload`].
+    pub(crate) async fn apply_to(
+        &self,
+        opened: &Opened,
+        steps: Vec<Step>,
+        settings: &Settings,
+        upload: Option<FolderUpload>,
+    ) -> Result<Changed> {
+        let Opened { folder, stored } = opened;
+        let sources = Sources::of(&steps, &settings.also_stored);
+        self.check_steps_of(folder, &steps).await?;
+
+        let earlier = stored.latest().filter(|_| folder.exists);
+        let earlier = earlier.map(|latest| &latest.placement);
+        let placement = self.place(earlier, &settings.options).await?;
 
         // All content is stored before the coordinator is asked, so a slow upload does not hold up
         // the other changes of the folder.
-        let mut copies = Copies::store(&folders.host, linked_cids(&wanted), &placement).await?;
+        let has_copies = !sources.is_empty();
+        let mut copies = Box::pin(Copies::store(&self.layer.host, sources, &placement)).await?;
         let mut staged = match upload {
-            Some(upload) => Some(self.stage_upload(upload, &placement).await?),
+            Some(upload) => Some(
+                self.stage_upload(opened, &steps, upload, &placement)
+                    .await?,
+            ),
             None => None,
         };
 
+        let is_moved =
+            has_placement(&settings.options) || earlier.is_some_and(|it| *it != placement);
         let request = Request {
             id: rand::random(),
-            changes: wanted.changes.clone(),
+            changes: steps,
             upload: staged.as_ref().map(|staged| staged.root.to_string()),
-            expect: wanted.expect.clone(),
-            keep: wanted.keep,
-            is_moved: has_placement(&wanted.options) || earlier.is_some_and(|it| *it != placement),
+            expect: settings.expect.clone(),
+            keep: settings.keep,
             placement,
+            is_moved,
+            name: (folder.name != folder.id).then(|| folder.name.clone()),
+            author: author_of(&self.caller),
         };
-        let outcome = Box::pin(folders.coordinators.apply(name, request)).await?;
+        let coordinators = &self.layer.folders.coordinators;
+        let outcome = Box::pin(coordinators.apply(&folder.id, request)).await?;
         let cid = outcome.version.cid;
         if let Some(staged) = &mut staged {
             staged.submitted();
         }
 
-        // The client must read its own write here. An earlier version can have the same CID.
-        let stamp = outcome.version.stamp;
-        let local = self.peer.reader.get_local(&cid)?;
-        let has_version = local.is_some_and(|pin| {
-            pin.version_claims()
-                .any(|claim| claim.name == name && claim.stamp == stamp)
-        });
-        if !has_version || outcome.parent.is_none() {
-            operation(self.layer.names.catch_up_for(name)).await?;
-        }
+        self.wait_for_version(&folder.id, &outcome).await?;
         copies.successor = Some(cid);
         if let Some(staged) = &staged {
             self.peer.ipfs.on_absorbed(&staged.root, cid);
         }
-
-        self.acknowledge(&outcome, &wanted, staged.as_ref()).await?;
-        self.end_shares(outcome, &wanted.changes).await
-    }
-
-    /// Reads a folder. If it does not exist, checks that these changes may create it.
-    async fn folder_to_change(&self, name: &str, changes: &[FolderChange]) -> Result<Folder> {
-        // The local pinset is enough to show that a folder exists. Only its absence is worth
-        // catching up with the other members.
-        if let Ok(pins) = self.layer.names.directory.folder_pins(name).await {
-            let folder = Folder::of(name, &pins);
-            if folder.exists() {
-                return Ok(folder);
-            }
-        }
-
-        let folder = Folder::of(name, &self.layer.folders.host.pins(name).await?);
-        if folder.exists() {
-            return Ok(folder);
-        }
-
-        self.refuse_namesake(name).await?;
-        let needs_source = matches!(
-            changes.first(),
-            Some(
-                FolderChange::Move { .. } | FolderChange::Copy { .. } | FolderChange::Remove { .. }
-            )
-        );
-        if needs_source {
-            return Err(Error::absent(format!("there is no folder {name:?}")));
-        }
-
-        self.layer.names.check_room_for_name()?;
-        Ok(folder)
-    }
-
-    /// Fails if a new folder would hide a pin with its name.
-    async fn refuse_namesake(&self, name: &str) -> Result<()> {
-        let by_name = |name: String, matching| {
-            FileQuery::from(PinQuery {
-                name,
-                matching,
-                limit: Some(MAX_NAMESAKES),
-                ..PinQuery::default()
-            })
-        };
-        let mut by_file = by_name(String::new(), NameMatch::Exact);
-        name.clone_into(&mut by_file.file_name);
-
-        let reader = &self.peer.reader;
-        let mut namesakes = reader
-            .find_files(by_name(name.to_owned(), NameMatch::Exact))
-            .await?
-            .items;
-        namesakes.extend(reader.find_files(by_file).await?.items);
-        if let Some(Pin { cid, .. }) = namesakes.iter().find(|pin| has_owner(pin)) {
-            // A token for publishing cannot list pins, so it does not learn the CID.
-            if self.caller.party.is_restricted() {
-                return Err(Error::bad_request(format!("a pin has the name {name}")));
-            }
-            return Err(Error::bad_request(format!(
-                "{name} is a pin, which cannot be changed. To make a folder of it without copying \
-                 anything, run: publish {name} --cid {cid}"
-            )));
-        }
-
-        let below = reader
-            .find_files(by_name(format!("{name}/"), NameMatch::Prefix))
+        self.acknowledge(&outcome, has_copies, staged.as_ref())
             .await?;
-        if below.items.iter().any(has_owner) {
-            return Err(Error::bad_request(format!(
-                "a folder {name} would hide the pins whose names begin with \"{name}/\"; choose \
-                 another name"
-            )));
+
+        let mut changed = Changed {
+            folder: ChangedFolder::from(outcome.version),
+            events: outcome.events,
+            has_trash: settings.keep.or_else(|| stored.keep()).unwrap_or(0) == 0,
+        };
+        changed.folder.version.name.clone_from(&folder.name);
+        self.update_links(&folder.id, &mut changed).await?;
+        Ok(changed)
+    }
+
+    /// Refuses steps that the caller may not take, or that need a folder which does not exist.
+    async fn check_steps_of(&self, folder: &FolderId, steps: &[Step]) -> Result<()> {
+        self.check_publisher(Some(&folder.name))?;
+        for cid in steps.iter().filter_map(Step::linked) {
+            Box::pin(self.check_publishers_source(&cid)).await?;
+        }
+
+        let first = steps.iter().find(|it| !matches!(it, Step::Require { .. }));
+        if !folder.exists && !first.is_some_and(Step::may_create) {
+            return Err(no_folder(&folder.name));
         }
         Ok(())
+    }
+
+    /// Lets the client read its own write here.
+    async fn wait_for_version(&self, id: &str, outcome: &Outcome) -> Result<()> {
+        // An earlier version can have the same CID.
+        let stamp = outcome.version.stamp;
+        let local = self.peer.reader.get_local(&outcome.version.cid)?;
+        let has_version = local.is_some_and(|pin| {
+            pin.version_claims()
+                .any(|claim| claim.name == id && claim.stamp == stamp)
+        });
+
+        if !has_version || outcome.parent.is_none() {
+            operation(self.layer.names.catch_up()).await?;
+        }
+        Ok(())
+    }
+
+    async fn update_links(&self, id: &str, changed: &mut Changed) -> Result<()> {
+        let Changed { folder, events, .. } = changed;
+        if events.is_empty() {
+            return Ok(());
+        }
+
+        let stamp = folder.version.stamp;
+        let shares = &self.layer.shares;
+        Box::pin(shares.on_events(id, stamp, events, folder, &self.caller.notice)).await
     }
 
     /// Returns where the next version goes. It stays with the `earlier` one, unless the request says
@@ -196,7 +242,7 @@ impl View {
         }
         options.user_allocations = Some(preferred);
 
-        let allocator = &self.layer.folders.host.allocator;
+        let allocator = &self.layer.host.allocator;
         let chosen = allocator.allocate_blocks(&options, &[]).await?;
         let none_sent = Default::default();
         let peers = allocator.replace_unreachable(chosen, &options, Vec::new(), &none_sent);
@@ -206,22 +252,33 @@ impl View {
         })
     }
 
-    async fn stage_upload(&self, upload: FolderUpload, placement: &Placement) -> Result<Staged> {
-        let host = &self.layer.folders.host;
+    async fn stage_upload(
+        &self,
+        opened: &Opened,
+        steps: &[Step],
+        mut upload: FolderUpload,
+        placement: &Placement,
+    ) -> Result<Staged> {
+        let host = &self.layer.host;
         let destinations = host
             .destinations(placement.factors, &placement.peers)
             .await?;
 
+        let (files, doubts) = uploads::checked(upload.files, steps)?;
+        upload.files = files;
         let client = self
             .caller
             .client(Existing::Replace, LocalBlocks::IfAllocated);
-        Box::pin(self.peer.uploads.stage_files(upload, client, destinations)).await
+        let staged = Box::pin(self.peer.uploads.stage_files(upload, client, destinations)).await?;
+
+        Box::pin(doubts.settle(host, opened)).await?;
+        Ok(staged)
     }
 
     async fn acknowledge(
         &self,
         outcome: &Outcome,
-        wanted: &FolderRequest,
+        has_copies: bool,
         staged: Option<&Staged>,
     ) -> Result<()> {
         let cid = outcome.version.cid;
@@ -241,7 +298,7 @@ impl View {
         // no peer is known to have it.
         holders.retain(|peer| staged.is_none_or(|staged| staged.holders.contains(peer)));
         let mut receivers = staged.map_or_else(Vec::new, |staged| staged.receivers.clone());
-        if !linked_cids(wanted).is_empty() {
+        if has_copies {
             holders.clear();
             receivers.clear();
         }
@@ -260,64 +317,49 @@ impl View {
         };
         acknowledger.wait(write, &self.caller.notice).await
     }
-
-    async fn end_shares(
-        &self,
-        outcome: Outcome,
-        changes: &[FolderChange],
-    ) -> Result<ChangedFolder> {
-        let mut removed = Vec::new();
-        for change in changes {
-            if let FolderChange::Remove { path, .. } = change {
-                removed.push(FolderPath::parse(path)?.names);
-            }
-        }
-
-        let mut changed = ChangedFolder::from(outcome.version);
-        if !removed.is_empty() {
-            let parent = outcome.parent.map(|parent| parent.id).unwrap_or_default();
-            Box::pin(
-                self.layer
-                    .shares
-                    .on_paths_removed(&removed, &parent, &mut changed),
-            )
-            .await?;
-        }
-        Ok(changed)
-    }
 }
 
 /// Refuses a request before any content is sent.
-fn check_request(name: &str, wanted: &FolderRequest, upload: Option<&FolderUpload>) -> Result<()> {
-    check_published_name(name).map_err(Error::bad_request)?;
-    check_changes(&wanted.changes, upload.is_some())?;
-    if let Some(keep) = wanted.keep.filter(|keep| *keep > MAX_KEEP) {
+pub(crate) fn check_request(steps: &[Step], settings: &Settings, has_upload: bool) -> Result<()> {
+    check_steps(steps, has_upload)?;
+    if let Some(keep) = settings.keep.filter(|keep| *keep > MAX_KEEP) {
         return Err(Error::bad_request(format!(
             "keep must be from 0 to {MAX_KEEP}, not {keep}"
         )));
     }
+    check_options(&settings.options)
+}
 
-    let options = &wanted.options;
+/// Refuses the options that only a pin can have.
+fn check_options(options: &PinOptions) -> Result<()> {
     let has_metadata = options.metadata.as_ref().is_some_and(|it| !it.is_empty());
-    let mut refused = vec![
+    refuse(&[
         ("an expiry", !options.expire_at.is_zero()),
         ("a pin name", !options.name.is_empty()),
         ("metadata", has_metadata),
         ("the direct mode", options.mode == PinMode::Direct),
         ("pin-update", options.pin_update.is_some()),
-    ];
-    if let Some(upload) = upload {
-        refused.extend([
-            ("shard", upload.params.shard),
-            ("local", upload.params.local),
-            ("no-pin", upload.params.no_pin),
-            ("wrap-with-directory", upload.params.wrap_with_directory),
-            ("a CAR file", upload.params.format == Format::Car),
-            ("only-hash", upload.options.only_hash),
-        ]);
-    }
+    ])
+}
 
-    match refused.iter().find(|(_, is_set)| *is_set) {
+/// Refuses the parameters that only an add can have.
+pub(crate) fn check_upload(upload: Option<&FolderUpload>) -> Result<()> {
+    let Some(upload) = upload else {
+        return Ok(());
+    };
+
+    refuse(&[
+        ("shard", upload.params.shard),
+        ("local", upload.params.local),
+        ("no-pin", upload.params.no_pin),
+        ("wrap-with-directory", upload.params.wrap_with_directory),
+        ("a CAR file", upload.params.format == Format::Car),
+        ("only-hash", upload.options.only_hash),
+    ])
+}
+
+fn refuse(options: &[(&str, bool)]) -> Result<()> {
+    match options.iter().find(|(_, is_set)| *is_set) {
         Some((what, _)) => Err(Error::bad_request(format!(
             "a folder cannot be changed with {what}"
         ))),
@@ -327,25 +369,4 @@ fn check_request(name: &str, wanted: &FolderRequest, upload: Option<&FolderUploa
 
 fn has_placement(options: &PinOptions) -> bool {
     options.factors() != (0, 0) || options.user_allocations.iter().flatten().next().is_some()
-}
-
-/// Returns whether a pin's name belongs to the operator or to a program of theirs.
-fn has_owner(pin: &Pin) -> bool {
-    pin.claims().iter().any(|claim| {
-        !claim.is_guest && !claim.party.is_internal() && claim.party.kind() != PartyKind::Name
-    })
-}
-
-/// Returns the CIDs whose content a request copies, each once.
-fn linked_cids(wanted: &FolderRequest) -> Vec<Cid> {
-    let mut cids = Vec::new();
-    for change in &wanted.changes {
-        if let FolderChange::Link { cid, .. } = change {
-            cids.push(*cid);
-        }
-    }
-
-    cids.sort();
-    cids.dedup();
-    cids
 }

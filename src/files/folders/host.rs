@@ -8,8 +8,8 @@ use base::task::Tasks;
 use cluster_api::{Error, Result};
 use cluster_types::{Block, Cid, Party, PeerId, Pin, PinOptions};
 use custody::Intent;
-use folders::{Contact, Host, Job, Need};
-use ipld::edit::SizeCache;
+use folders::{Cache, Contact, Host, Job, Need};
+use ipld::edit::{Editor, SizeCache};
 use ipld::read::BlockSource;
 use macros::outline_futures;
 use members::{PinsetSync, PinsetUse};
@@ -43,7 +43,7 @@ pub(crate) struct ClusterHost {
     pub(super) writer: Arc<PinWriter>,
     pub(super) publisher: Arc<Publisher>,
     uploads: Arc<Uploads>,
-    sizes: SizeCache,
+    cache: Cache,
 }
 
 impl ClusterHost {
@@ -60,12 +60,22 @@ impl ClusterHost {
             writer: Arc::clone(&peer.writer),
             publisher: Arc::clone(publisher),
             uploads: Arc::clone(&peer.uploads),
-            sizes: SizeCache::default(),
+            cache: Cache::default(),
         }
     }
 
-    pub(super) fn job<'a>(&'a self, name: &'a str) -> Job<'a> {
-        Job::new(self, name, self.sizes.clone())
+    /// Begins work on the folder with an ID.
+    pub(crate) fn job<'a>(&'a self, id: &'a str) -> Job<'a> {
+        Job::new(self, id, self.cache.clone())
+    }
+
+    /// Returns an editor of the blocks of all reachable daemons.
+    pub(crate) fn editor(&self) -> Editor {
+        Editor::new(self.blocks(), SizeCache::default())
+    }
+
+    pub(crate) async fn is_directory(&self, cid: Cid) -> folders::Result<bool> {
+        Ok(self.editor().is_directory(cid).await?)
     }
 
     /// Returns those peers of a folder that get its new blocks now. The others fetch them later, so
@@ -166,9 +176,23 @@ impl Host for ClusterHost {
         }
     }
 
-    async fn pins(&self, name: &str) -> Result<Vec<Pin>> {
-        operation(self.publisher.catch_up_for(name)).await?;
-        self.publisher.directory.folder_pins(name).await
+    fn awaits_earlier_release(&self) -> bool {
+        let membership = self.placement.membership();
+        let is_out_of_reach =
+            |peer: &PeerId| membership.is_missing(peer) || !self.members.is_connected(peer);
+        let may_lack_journals = |peer: &PeerId| match membership.last_ping(peer) {
+            Some(ping) => ping.has_folders() && !ping.has_journals(),
+            None => !self.members.is_go_peer(peer),
+        };
+
+        let writers = membership.possible_writers();
+        let mut others = writers.iter().filter(|peer| **peer != self.peer);
+        others.any(|peer| is_out_of_reach(peer) && may_lack_journals(peer))
+    }
+
+    async fn pins(&self, id: &str) -> Result<Vec<Pin>> {
+        operation(self.publisher.catch_up_for(id)).await?;
+        self.publisher.directory.folder_pins(id).await
     }
 
     async fn has_replicas(&self, cid: Cid, need: Need) -> bool {

@@ -10,37 +10,39 @@
 mod api;
 mod coordinator;
 mod copies;
-mod history;
 mod host;
 mod keeper;
+mod opening;
 mod queue;
+mod uploads;
 
 use std::sync::Arc;
 
 use cluster_types::{Lineage, Pin, parse_cid};
 use peer::Peer;
 
+pub(crate) use self::api::{Changed, Settings, check_request, check_upload};
 use self::coordinator::Coordinators;
+pub(crate) use self::coordinator::describe;
 pub(crate) use self::host::ClusterHost;
+pub(crate) use self::opening::{Opened, no_folder};
 use self::queue::Queue;
 
 /// The folders of a peer.
 pub(crate) struct Folders {
-    host: Arc<ClusterHost>,
     coordinators: Arc<Coordinators>,
 }
 
 impl Folders {
-    pub(crate) fn start(peer: &Peer, host: ClusterHost) -> Self {
-        let host = Arc::new(host);
-        let coordinators = Coordinators::new(&host, Queue::new(&host, &peer.tasks));
+    pub(crate) fn start(peer: &Peer, host: &Arc<ClusterHost>) -> Self {
+        let coordinators = Coordinators::new(host, Queue::new(host, &peer.tasks));
         coordinators.serve(&peer.calls);
 
         if !peer.config.follower_mode {
-            let keeper = keeper::Keeper::new(&host, &coordinators);
+            let keeper = keeper::Keeper::new(host, &coordinators);
             peer.tasks.spawn_until_stopped("folders", keeper.run());
         }
-        Self { host, coordinators }
+        Self { coordinators }
     }
 }
 

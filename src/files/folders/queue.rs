@@ -37,38 +37,38 @@ impl Queue {
         })
     }
 
-    pub(super) async fn apply(self: &Arc<Self>, name: &str, request: Request) -> Result<Applied> {
+    pub(super) async fn apply(self: &Arc<Self>, id: &str, request: Request) -> Result<Applied> {
         let (respond_to, response) = oneshot::channel();
-        self.push(name, Work::Apply(Box::new(request), respond_to))?;
+        self.push(id, Work::Apply(Box::new(request), respond_to))?;
         response.await.map_err(stopping)?
     }
 
     /// Merges the concurrent versions of a folder.
-    pub(super) async fn converge(self: &Arc<Self>, name: &str) -> Result<Progress> {
+    pub(super) async fn converge(self: &Arc<Self>, id: &str) -> Result<Progress> {
         let (respond_to, response) = oneshot::channel();
-        self.push(name, Work::Converge(respond_to))?;
+        self.push(id, Work::Converge(respond_to))?;
         response.await.map_err(stopping)?
     }
 
-    fn push(self: &Arc<Self>, name: &str, work: Work) -> Result<()> {
-        match self.waiting.lock().entry(name.to_owned()) {
+    fn push(self: &Arc<Self>, id: &str, work: Work) -> Result<()> {
+        match self.waiting.lock().entry(id.to_owned()) {
             Entry::Occupied(queue) if queue.get().len() >= MAX_WAITING => {
                 return Err(Error::too_many_requests(format!(
-                    "{MAX_WAITING} changes of {name} are waiting, which is the limit"
+                    "{MAX_WAITING} changes of the folder are waiting, which is the limit"
                 )));
             }
             Entry::Occupied(mut queue) => queue.get_mut().push_back(work),
             Entry::Vacant(slot) => {
                 slot.insert(VecDeque::from([work]));
-                let worker = Arc::clone(self).work_on(name.to_owned());
+                let worker = Arc::clone(self).work_on(id.to_owned());
                 self.tasks.spawn_until_stopped("changing a folder", worker);
             }
         }
         Ok(())
     }
 
-    async fn work_on(self: Arc<Self>, name: String) {
-        while let Some(batch) = self.take(&name) {
+    async fn work_on(self: Arc<Self>, id: String) {
+        while let Some(batch) = self.take(&id) {
             let mut requests = Vec::new();
             let mut clients = Vec::new();
             for work in batch {
@@ -81,14 +81,14 @@ impl Queue {
                         clients.push(client);
                     }
                     Work::Converge(keeper) => {
-                        let converged = self.host.job(&name).converge().await;
+                        let converged = self.host.job(&id).converge().await;
                         let _ = keeper.send(converged.map_err(Error::from));
                     }
                 }
             }
 
             if !requests.is_empty() {
-                let results = self.host.job(&name).apply(&requests).await;
+                let results = self.host.job(&id).apply(&requests).await;
                 for (client, result) in clients.into_iter().zip(results) {
                     let _ = client.send(result.map_err(Error::from));
                 }
@@ -97,13 +97,13 @@ impl Queue {
     }
 
     /// Returns the next work on a folder, or ends its queue.
-    fn take(&self, name: &str) -> Option<Vec<Work>> {
+    fn take(&self, id: &str) -> Option<Vec<Work>> {
         let mut waiting = self.waiting.lock();
-        let queue = waiting.get_mut(name)?;
+        let queue = waiting.get_mut(id)?;
         // The entry goes under the same lock that finds it empty, or a request could be queued
         // without a worker.
         if queue.is_empty() {
-            waiting.remove(name);
+            waiting.remove(id);
             return None;
         }
         Some(queue.drain(..queue.len().min(MAX_SHARING)).collect())

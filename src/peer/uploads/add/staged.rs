@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Error, Existing, FolderUpload, LocalBlocks, Result};
-use cluster_types::{Block, Cid, PeerId, PinOptions};
+use cluster_types::{Block, Cid, ImportEvent, PeerId, PinOptions};
 use futures::{TryStreamExt as _, future};
 use ipld::adder::{Guard, Host as _};
 use parking_lot::Mutex;
@@ -77,7 +77,14 @@ impl Uploads {
         host.staging = Some(Arc::clone(&staging));
 
         let events = self.import(upload.params, upload.options, host, upload.files);
-        events.try_for_each(|_| future::ok(())).await?;
+        let first_cid = upload.first_cid;
+        let note_first = |event: ImportEvent| {
+            if let Some(cid) = event.output.cid {
+                first_cid.get_or_init(|| cid);
+            }
+            future::ok(())
+        };
+        events.try_for_each(note_first).await?;
         Ok(std::mem::take(&mut *staging.result.lock()))
     }
 
