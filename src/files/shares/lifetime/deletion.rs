@@ -12,8 +12,8 @@ use peer::tokens::Tokens;
 use peer::tokens::share::Share;
 use wire::tokens::ShareEnding;
 
+use super::Shares;
 use super::follow::{in_version, paths_below};
-use super::{Shares, is_ended_with_folder};
 
 /// Maximum number of pairs of directories that one comparison reads.
 const MAX_COMPARED: usize = 10_000;
@@ -49,13 +49,6 @@ impl Shares {
 
         self.end_for_good(ended).await?;
         Ok(names)
-    }
-
-    /// Ends for good the shares that wait for the restore of the folder that was removed at `stamp`.
-    pub(crate) async fn on_folder_deleted(&self, id: &str, stamp: u64) -> Result<()> {
-        let mut shares = self.shares_of(id);
-        shares.retain(|share| share.since().1 <= stamp && is_ended_with_folder(share, stamp));
-        self.end_for_good(shares).await
     }
 
     /// Ends the claims that revoked and expired shares still have in a folder.
