@@ -61,6 +61,8 @@ pub struct Command {
     pub hidden: bool,
     /// Whether the parser lets an empty positional argument pass.
     pub accepts_empty: bool,
+    /// The subcommand that a group runs if none is given. Without one, it prints its help.
+    pub implied: Option<&'static str>,
 }
 
 impl Command {

@@ -18,7 +18,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ),
     (
         "Change folders",
-        &["put", "mkdir", "mv", "cp", "versions", "cd", "pwd"],
+        &["put", "mkdir", "mv", "cp", "versions", "trash", "cd", "pwd"],
     ),
     (
         "Check and repair",

@@ -285,6 +285,10 @@ impl App {
                 Page::Group(&path)
             };
             if rest.is_empty() {
+                let implied = path.last().and_then(|group| group.implied);
+                rest.extend(implied.map(OsString::from));
+            }
+            if rest.is_empty() {
                 let help = self.page(&page);
                 let code = u8::from(path.is_empty() && self.needs_command);
                 return Err(Done {

@@ -59,6 +59,11 @@ impl Cell {
         }
     }
 
+    /// Like [`Self::time`], in the local time zone, in which `--at` reads a time without a zone.
+    pub(crate) fn local_time(time: Time) -> Self {
+        Self::time(time.local())
+    }
+
     /// Returns an integer cell. A number that does not fit becomes `i64::MAX`.
     pub fn number(number: impl TryInto<i64>) -> Self {
         Self::Number(number.try_into().unwrap_or(i64::MAX))

@@ -157,6 +157,7 @@ be reached), 2 (the peer returned an error).
             super::folders::change::mv_command(),
             super::folders::history::versions_command(),
             shortcuts::rm_command(),
+            super::folders::trash::command_group(),
             lookup::find::declare(),
             shortcuts::du_command(space::flags()),
             shortcuts::gc_command(vec![local()]),

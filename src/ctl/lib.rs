@@ -12,7 +12,8 @@
 //!   timed out).
 //!   `health summary` exits with 4 if data is unavailable, 5 if the cluster is degraded and 6 if
 //!   its health is unknown. `pin restore` exits with 4 if content is missing and 5 if a pin could
-//!   not be restored.
+//!   not be restored. So does `trash restore`. An incomplete earlier version and a deletion that
+//!   has not reached a member exit with 4 too.
 //! - All arguments are parsed before the first request is sent, except for the lookup of pin and
 //!   peer names.
 //! - This crate does not import the shell. The shell runs them with an [`Output`] that writes to
@@ -30,7 +31,7 @@
 //! | `pinset` | commands for pins and their status |
 //! | `placement` | commands that check and move replicas |
 //! | `upload`, `content` | commands that write and read content |
-//! | `folders` | commands that change folders and read their history |
+//! | `folders` | commands for folders, their history and the trash |
 //! | `import`, `archive` | `pin import` and the `archive` commands |
 //! | `shortcuts` | `rm`, `du` and `gc` |
 //! | `web` | the check of responses from outside web servers |
@@ -81,7 +82,7 @@ pub use self::archive::run::run_archive;
 pub use self::cluster::tokens::{TokenError, from_env as token_from_env};
 use self::cluster::{activity, events, health, mfs, peers, space, summary, tokens};
 use self::folders::remove::Targets;
-use self::folders::{change, history, remove};
+use self::folders::{change, history, remove, sizes, trash};
 use self::lookup::{find, names, peer_names};
 use self::output::{Failure, Output};
 pub use self::pinset::unpin::tokens_question;
@@ -108,7 +109,7 @@ pub async fn run_command(
 ) -> Result<(), Failure> {
     let run = &mut without_surplus(run, output)?;
     if run.path == ["rm"] {
-        let Targets { paths, pins } = Box::pin(Targets::of(&client, run)).await?;
+        let Targets { paths, pins, .. } = Box::pin(Targets::of(&client, run)).await?;
         if !paths.is_empty() {
             run.args = paths;
             run_one(client.clone(), run, output).await?;
@@ -193,7 +194,7 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
 
     let run = &peer_names::resolve_peers(&client, run, output).await?;
     let args = match run.path[..] {
-        // Only its paths in folders get here.
+        // Only its folders and its paths in folders get here.
         ["rm"] => run.args.clone(),
         _ => Box::pin(names::resolve_pins(&client, run, output)).await?,
     };
@@ -215,6 +216,10 @@ async fn dispatch(client: RestClient, run: &Run, output: &mut Output<'_>) -> Res
         ["mv"] => Box::pin(change::mv(&request, output)).await,
         ["rm"] => Box::pin(remove::rm(&request, output)).await,
         ["versions"] => Box::pin(history::versions(&request, output)).await,
+        ["trash", "ls"] => Box::pin(trash::ls(&request, output)).await,
+        ["trash", "restore"] => Box::pin(trash::restore(&request, output)).await,
+        ["trash", "empty"] => Box::pin(trash::empty(&request, output)).await,
+        ["du"] => Box::pin(sizes::du(&request, output)).await,
         ["find"] => Box::pin(find::find(&request, output)).await,
         ["ls"] => Box::pin(content::ls(&request, output)).await,
         ["cat"] => Box::pin(content::cat(&request, output)).await,

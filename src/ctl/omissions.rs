@@ -27,6 +27,7 @@ pub(super) fn report(
             warn_of_offline_members(omissions, output);
         }
         ["pin", "ls" | "removed" | "restore"]
+        | ["trash", _]
         | ["token", "ls" | "revoke"]
         | ["moves" | "orphans", "ls"]
         | ["why" | "rebalance" | "find"] => {}

@@ -23,10 +23,14 @@ pub(super) fn rm_command() -> Command {
     command(
         "rm",
         "<name|CID|folder/path>...",
-        "Remove stored files or directories",
+        "Remove files, directories, folders or pins",
         "
-For a pin, it runs \"pin rm\", and \"pin restore\" undoes that. A path in a folder
-stays in its history: \"versions\" lists it, and \"cp --at\" brings it back.
+They go to the trash, and \"trash restore\" brings them back. A folder or a directory
+needs -r. For a pin, it runs \"pin rm\".
+
+--all-versions deletes a file from every version, under its earlier paths too, and ends
+its links. It names what else still needs the content. The exit code is 4 if a member
+was not reached.
 ",
         flags,
     )
@@ -36,20 +40,28 @@ stays in its history: \"versions\" lists it, and \"cp --at\" brings it back.
 pub(super) fn du_command(flags: Vec<Flag>) -> Command {
     command(
         "du",
-        " ",
+        "[<CID|name>[/path]]",
         "Show what takes the space, and what is free",
-        "\nRuns \"health capacity\". \"ls\" shows the size of each pin.\n",
+        "
+Without an argument, it runs \"health capacity\". With one, it lists the entries of that
+directory, the largest first, and then the whole. These sizes are those of one copy of
+the latest version.
+",
         flags,
     )
+    .taking(&[Argument::Content])
 }
 
 pub(super) fn gc_command(flags: Vec<Flag>) -> Command {
     command(
         "gc",
         " ",
-        "Empty the trash",
-        "\nRuns \"ipfs gc\". Afterwards, \"pin restore\" cannot bring removed content back.\n\
-         On a terminal and in JSON, it reports the bytes that it has freed.\n",
+        "Delete the content of removed pins and removed folders",
+        "
+Runs \"ipfs gc\". Afterwards, removed pins and removed folders cannot be restored. The
+older versions and the removed files of other folders stay: see \"trash empty\".
+On a terminal and in JSON, it reports the bytes that it has freed.
+",
         flags,
     )
 }
@@ -61,7 +73,7 @@ pub fn alias(name: &str) -> Option<[&'static str; 2]> {
 }
 
 /// Returns the commands that a shortcut stands for, or `None` if `run` is no shortcut. `rm` stands
-/// for one command for each argument.
+/// for one command for each argument, and `du` of a path is a command of its own.
 pub(super) fn expand(run: &Run) -> Result<Option<Vec<Run>>, Failure> {
     let [name] = run.path[..] else {
         return Ok(None);
@@ -84,6 +96,8 @@ pub(super) fn expand(run: &Run) -> Result<Option<Vec<Run>>, Failure> {
     match (name, &run.args[..]) {
         ("rm", []) => Err(Failure::new("", "give the name or the CID to remove")),
         ("rm", args) => Ok(Some(args.chunks(1).map(with_args).collect())),
+        ("du", [top]) if top == "/" => Ok(Some(vec![with_args(&[])])),
+        ("du", [_, ..]) => Ok(None),
         (_, args) => Ok(Some(vec![with_args(args)])),
     }
 }

@@ -678,6 +678,47 @@ async fn own_commands_refuse_further_arguments_before_any_request() {
     assert_eq!(ctl(&host, &["id", "ignored"]).await.0, 0);
 }
 
+#[test]
+fn plain_trash_is_its_list() {
+    let args = ["trash", "--json"].map(Into::into).into();
+    let Parsed::Run(run) = app().parse(args, &|_| None) else {
+        panic!("plain trash is no command");
+    };
+    assert_eq!(run.path, ["trash", "ls"]);
+}
+
+#[tokio::test]
+async fn bad_arguments_for_folders_are_refused_by_ctl() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+
+    // The peer's refusal would have the exit code 2.
+    for line in [
+        &["versions", "--drop-older", "papers/a.txt"][..],
+        &["ls", "--at", "soon", "papers"],
+        &["cat", "--at", "1", CID],
+        &["cp", "papers/a.txt", "./a.txt"],
+        &["du", "--parts", "papers"],
+        &["trash", "restore"],
+    ] {
+        assert_eq!(ctl(&host, line).await.0, 1, "{line:?}");
+        assert!(cluster.calls().is_empty(), "{line:?}");
+    }
+}
+
+#[tokio::test]
+async fn pins_are_listed_and_removed_on_a_peer_without_the_tree() {
+    let cluster = FakeCluster::new();
+    let (host, _guard) = serve(&cluster).await;
+    ctl(&host, &["pin", "add", "--ns", "--name", "old/notes", CID]).await;
+
+    let (code, listed) = ctl(&host, &["ls"]).await;
+    assert!(code == 0 && listed.ends_with(" | old/notes\n"), "{listed}");
+
+    assert_eq!(ctl(&host, &["rm", "old/notes"]).await.0, 0);
+    assert!(cluster.pins().is_empty());
+}
+
 #[tokio::test(start_paused = true)]
 async fn health_summary_fails_if_the_peer_stays_silent() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

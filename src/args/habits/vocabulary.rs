@@ -48,18 +48,18 @@ pub const CTL_COMMANDS: &[Hint] = &[
     (
         "",
         "remove delete del unpin forget",
-        "To remove something, run \"rm NAME\". \"pin restore NAME\" undoes that.",
+        "To remove something, run \"rm NAME\". \"trash restore NAME\" undoes that.",
     ),
     (
         "",
-        "undo undelete trash",
-        "\"pin removed\" lists what was removed, and \"pin restore NAME\" brings it back. For a \
+        "undo undelete",
+        "\"trash ls\" lists what was removed, and \"trash restore NAME\" brings it back. For a \
          site, run \"names rollback NAME\".",
     ),
     (
         "",
         "restore",
-        "\"get NAME\" downloads stored files, \"pin restore NAME\" undoes a removal, and \
+        "\"get NAME\" downloads stored files, \"trash restore NAME\" undoes a removal, and \
          \"archive restore ARCHIVE\" refills a cluster.",
     ),
     (
@@ -70,7 +70,7 @@ pub const CTL_COMMANDS: &[Hint] = &[
     (
         ", health, ipfs, peers",
         "du df usage space disk stats repo",
-        "\"du\" shows the used and the free space, and \"ls\" the size of each pin.",
+        "\"du\" shows the used and the free space, and \"du PATH\" the sizes in a folder.",
     ),
     (
         "",

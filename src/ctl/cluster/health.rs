@@ -104,14 +104,18 @@ impl Text for Collected {
 
 /// Runs the `ipfs gc` command.
 pub(crate) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    // Go's command and the text for scripts keep their output. Cron would mail a new note.
+    // Only the shortcut ends removed folders. Go's command ends no pin.
     let client = &request.client;
-    let wants_sizes = output.is_for_person() || request.flags.is_shortcut && output.is_json();
-    let mut report = if wants_sizes {
+    let mut report = if request.flags.is_shortcut {
         client.empty_trash(request.local()).await?
     } else {
         client.collect_garbage(request.local()).await?
     };
+
+    // The text for scripts keeps its output. Cron would mail a new note.
+    if !output.is_for_person() && !output.is_json() {
+        report.freed.clear();
+    }
 
     let collected = Collected {
         kept: std::mem::take(&mut report.kept),

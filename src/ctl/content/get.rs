@@ -25,6 +25,8 @@ use super::staging::Staging;
 use super::{cat, local_failure, source, tree};
 use crate::answer::{Cell, Rows};
 use crate::escape::quote;
+use crate::folders::source::require_exact;
+use crate::lookup::located::Located;
 use crate::output::format::{Lines, Text};
 use crate::output::{Failure, Output};
 use crate::request::Request;
@@ -56,7 +58,12 @@ pub(crate) async fn get(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
     let is_forced = request.flags.bool("force");
     let command = |path: &str, name: &[u8]| command_line(path, given, name, is_forced);
-    let (path, name) = source(request, 2, command, output).await?;
+    let Located {
+        path,
+        name,
+        includes_until,
+        ..
+    } = source(request, 2, command, output).await?;
     let entry = request.client.content_stat(&path).await?;
     let target = target(given, &name)?;
     let may_replace = is_forced && entry.kind != FileKind::Directory;
@@ -109,7 +116,8 @@ pub(crate) async fn get(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         path: target.display().to_string(),
         files: download.n_files,
         bytes: bar.position(),
-    })
+    })?;
+    require_exact(includes_until)
 }
 
 /// Returns the second argument or the value of `--output`. It is empty if there is neither.

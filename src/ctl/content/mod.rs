@@ -17,14 +17,16 @@ use args::table::{Argument, Command, Flag};
 use cluster_client as client;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_size;
-use cluster_types::{ContentEntry, ContentPath, FileKind};
+use cluster_types::{ContentEntry, FileKind};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 pub(super) use self::get::get;
 pub(super) use self::share::{share, share_command};
 use self::transfer::Transfer;
 use self::tree::Node;
-use super::folders::history;
+use super::folders::source::require_exact;
+use super::folders::{listing, moment};
+use super::lookup::located::{self, Located};
 use super::lookup::names;
 use super::output::format::{Lines, Text};
 use super::output::{Failure, Output};
@@ -38,17 +40,17 @@ pub(super) fn ls_command() -> Command {
         "[<CID|name>[/path]]",
         "List what is stored, or a stored directory",
         "
-Without an argument, it lists everything that is stored, the oldest first, with its
-CID, kind, size, date and names. With one, it lists the entries of that directory.
+Without an argument, it lists each folder, site and pin with its CID, kind, size, date
+and names. With one, it lists the entries of that directory.
 
-The name can be a published name, the name of a pin, or the name of the file or
-directory that was added. If several versions have the same name, give the CID.
-The date is when a version was last pinned or restored.
+The name can be that of a folder, a site or a pin, or of the file or directory that
+was added. FOLDER@3 is version 3 of a folder. If several pins have the same name, give
+the CID. The date of a pin is when it was last pinned or restored.
 ",
         [
             vec![
                 Flag::bool("recursive, r", "list subdirectories too"),
-                history::at_flag(),
+                moment::flag(),
             ],
             owners::flags(),
         ]
@@ -66,7 +68,7 @@ pub(super) fn cat_command() -> Command {
 Writes the file to standard output, and errors to standard error. On a terminal,
 control characters are escaped. The names are those that \"ls\" accepts.
 ",
-        vec![history::at_flag()],
+        vec![moment::flag()],
     )
     .taking(&[Argument::Content])
 }
@@ -95,7 +97,7 @@ same command again to resume it.
                 "force",
                 "let a file replace an existing file; does not apply to directories",
             ),
-            history::at_flag(),
+            moment::flag(),
         ],
     )
     .taking(&[Argument::Content, Argument::Local])
@@ -103,8 +105,8 @@ same command again to resume it.
 
 /// Runs the `ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let needs_argument = request.flags.bool("recursive") || request.flags.is_set("at");
-    if request.args.is_empty() && !needs_argument {
+    let argument = request.args.first().map_or(OsStr::new("/"), |it| it);
+    if argument == "/" && !request.flags.bool("recursive") && !request.flags.is_set("at") {
         return file_info::list_stored(request, output).await;
     }
     if owners::are_requested(request.flags) {
@@ -113,12 +115,17 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
         return Err(Failure::new("reading the arguments", cause));
     }
 
+    if listing::ls(request, argument, output).await? {
+        return Ok(());
+    }
+
     let verb = if request.flags.bool("recursive") {
         "ls -r"
     } else {
         "ls"
     };
-    let (path, name) = source(request, 1, |path, _| format!("{verb} {path}"), output).await?;
+    let command = |path: &str, _: &[u8]| format!("{verb} {path}");
+    let (path, name) = names::pinned_path(&request.client, argument, command, output).await?;
     let entry = request.client.content_stat(&path).await?;
     if entry.kind != FileKind::Directory {
         let named = ContentEntry::new(&name, entry.cid, entry.kind, entry.size);
@@ -142,14 +149,15 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 /// Runs the `cat` command.
 pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let printed = async {
-        let (path, _) = source(request, 1, |path, _| format!("cat {path}"), output).await?;
-        let mut transfer = Transfer::new(&request.client, path);
+        let found = source(request, 1, |path, _| format!("cat {path}"), output).await?;
+        let mut transfer = Transfer::new(&request.client, found.path);
         // The bytes of a character or a line that the next piece completes.
         let mut rest = Vec::new();
         while let Some(piece) = transfer.next().await? {
             output.content(&mut rest, Some(&piece))?;
         }
-        output.content(&mut rest, None)
+        output.content(&mut rest, None)?;
+        require_exact(found.includes_until)
     };
 
     printed.await.map_err(|failure| match failure {
@@ -159,36 +167,23 @@ pub(super) async fn cat(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     })
 }
 
-/// Resolves the first of at most `max_args` arguments to a path and a name for its content.
-/// `command` is that of [`names::content_path_for`].
+/// Resolves the first of at most `max_args` arguments, as of `--at` if that is given. `command` is
+/// that of [`names::pinned_path`].
 async fn source(
     request: &Request<'_>,
     max_args: usize,
     command: impl FnOnce(&str, &[u8]) -> String,
     output: &mut Output<'_>,
-) -> Result<(ContentPath, Vec<u8>), Failure> {
+) -> Result<Located, Failure> {
     match request.args {
         [text, ..] if !text.is_empty() && request.args.len() <= max_args => {
-            locate(request, text, command, output).await
+            let at = moment::of(request.flags)?;
+            located::locate(&request.client, text, at, command, output).await
         }
         _ => Err(Failure::new(
             "",
             "give one CID or name, with a path if you like; \"ls\" lists what is stored",
         )),
-    }
-}
-
-/// Resolves an argument like [`names::content_path_for`], but as of `--at` if that is given.
-pub(super) async fn locate(
-    request: &Request<'_>,
-    argument: &OsStr,
-    command: impl FnOnce(&str, &[u8]) -> String,
-    output: &mut Output<'_>,
-) -> Result<(ContentPath, Vec<u8>), Failure> {
-    if request.flags.is_set("at") {
-        history::locate(request, argument, output).await
-    } else {
-        names::content_path_for(&request.client, argument, command, output).await
     }
 }
 
@@ -222,18 +217,24 @@ impl Text for ContentEntry {
     }
 
     fn table(&self, _: bool) -> Option<Rows> {
-        let mut name = label(self);
-        let size = match self.kind {
-            FileKind::Unknown => Cell::text("not stored"),
-            _ => Cell::Bytes(self.size),
-        };
-        if self.kind == FileKind::Directory {
-            name.push('/');
-        }
-
-        let row = vec![Cell::text(name), size, Cell::Cid(self.cid)];
-        Some(Rows::one(&["name", "size", "cid"], row))
+        Some(table(self, None))
     }
+}
+
+/// Returns the row of an entry for a terminal.
+pub(super) fn table(entry: &ContentEntry, changed_at: Option<Time>) -> Rows {
+    let mut name = label(entry);
+    if entry.kind == FileKind::Directory {
+        name.push('/');
+    }
+    let size = match entry.kind {
+        FileKind::Unknown => Cell::text("not stored"),
+        _ => Cell::Bytes(entry.size),
+    };
+
+    let changed = changed_at.map_or(Cell::Empty, Cell::local_time);
+    let row = vec![Cell::text(name), size, changed, Cell::Cid(entry.cid)];
+    Rows::one(&["name", "size", "changed", "cid"], row)
 }
 
 fn label(entry: &ContentEntry) -> String {

@@ -7,7 +7,7 @@ use cluster_types::{CreatedShare, ShareRequest, parse_cid, parse_lifetime, text}
 
 use super::source;
 use crate::cluster::tokens::withdraw;
-use crate::lookup::names;
+use crate::lookup::located::Located;
 use crate::output::format::{Lines, Text};
 use crate::output::{Failure, Output};
 use crate::request::Request;
@@ -19,7 +19,7 @@ pub(crate) fn share_command() -> Command {
         "Print a link to a stored file or directory",
         "
 Whoever has the link can open that file or directory in a browser, and nothing else.
-The link ends when it expires, or when its pin or its published name is removed. It is
+The link ends when it expires, or when its file, its folder or its pin is removed. It is
 a token, so \"token ls\" shows it and \"token revoke\" ends it. The names are those that
 \"ls\" accepts.
 
@@ -46,16 +46,17 @@ api.remote, whichever is the first that other machines can reach.
 pub(crate) async fn share(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let lifetime = parse_lifetime(request.flags.string("expire-in"));
     let lifetime = lifetime.map_err(|cause| Failure::new("", cause))?;
-    let (path, name) = source(request, 1, |path, _| format!("share {path}"), output).await?;
+    let found = source(request, 1, |path, _| format!("share {path}"), output).await?;
+    let Located {
+        path, name, folder, ..
+    } = found;
 
     let is_top = path.segments.is_empty();
     let mut wanted = ShareRequest::new(path);
     wanted.expire_in = lifetime.unwrap_or(wanted.expire_in);
     wanted.address = request.flags.string("address").to_owned();
     wanted.is_latest = request.flags.bool("latest");
-    if let Some(published) = published_name(request).await? {
-        wanted.published_name = published;
-    }
+    wanted.published_name = folder.unwrap_or_default();
     let name = String::from_utf8_lossy(&name);
     if is_top && parse_cid(&name).is_err() {
         wanted.file_name = name.into_owned();
@@ -73,16 +74,6 @@ pub(crate) async fn share(request: &Request<'_>, output: &mut Output<'_>) -> Res
 
     output.inform(&text::one_line(&describe(&created)));
     Ok(())
-}
-
-/// Returns the published name with which the argument starts, if it does.
-async fn published_name(request: &Request<'_>) -> Result<Option<String>, Failure> {
-    let argument = request.args.first().map(|text| text.to_string_lossy());
-    let argument = argument.unwrap_or_default();
-    let first = argument.split('/').next().unwrap_or_default();
-
-    let current = names::published(&request.client, first).await?;
-    Ok(current.map(|_| first.to_owned()))
 }
 
 fn describe(created: &CreatedShare) -> String {

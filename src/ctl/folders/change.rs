@@ -1,17 +1,19 @@
 //! The commands `mkdir`, `cp` and `mv`.
 
-use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use args::declare::command;
 use args::table::{Argument, Command, Flag};
-use cluster_types::{Cid, FileKind, FolderChange, FolderRequest, parse_cid};
+use cluster_client::RestClient;
+use cluster_types::byte_text::from_bytes;
+use cluster_types::go::time::Time;
+use cluster_types::{FileKind, FolderMoment, TreeChange, TreeRequest, parse_cid};
 
-use super::path::Place;
-use super::{history, report};
-use crate::content;
-use crate::lookup::names;
+use super::path::{KnownFolders, Place};
+use super::source::{self, Source};
+use super::{moment, report};
+use crate::lookup::names::{self, Lookup, NameError};
 use crate::output::{Failure, Output};
 use crate::request::Request;
 
@@ -39,7 +41,7 @@ cluster can fetch. \"put\" copies from this machine, and \"get\" to it.
 ",
         vec![
             Flag::bool("recursive, r", "copy directories"),
-            history::at_flag(),
+            moment::flag(),
         ],
     )
     .taking(&[Argument::Content])
@@ -48,38 +50,25 @@ cluster can fetch. \"put\" copies from this machine, and \"get\" to it.
 pub(crate) fn mv_command() -> Command {
     command(
         "mv",
-        "<folder>/<path>... <folder>[/path]",
-        "Move or rename in folders",
+        "<folder[/path]|pin>... <folder>[/path]",
+        "Move or rename files, directories and folders",
         "
 If the target is a directory or ends with a slash, the sources go into it. A file
-replaces a file, and \"versions\" lists what was there before.
+keeps its versions, also in another folder. It replaces a file of the same name,
+which goes to the trash.
+
+  mv papers thesis         renames a folder
+  mv report.pdf papers/    moves a pin from \"add\" into a folder
 ",
-        vec![],
+        vec![
+            Flag::bool("no-clobber, n", "fail if a file would be replaced"),
+            Flag::bool(
+                "force",
+                "rename a folder even if a host, a key or a token publishes one of the names",
+            ),
+        ],
     )
     .taking(&[Argument::Content])
-}
-
-/// The changes of a command, which make one version of each folder.
-#[derive(Default)]
-pub(super) struct Batches(BTreeMap<String, Vec<FolderChange>>);
-
-impl Batches {
-    pub(super) fn push(&mut self, folder: &str, change: FolderChange) {
-        self.0.entry(folder.to_owned()).or_default().push(change);
-    }
-
-    pub(super) async fn send(
-        self,
-        request: &Request<'_>,
-        output: &mut Output<'_>,
-    ) -> Result<(), Failure> {
-        for (folder, changes) in self.0 {
-            let wanted = FolderRequest::new(changes);
-            let changed = request.client.send_changes(&folder, &wanted, None).await?;
-            report(&changed, output)?;
-        }
-        Ok(())
-    }
 }
 
 /// Runs the `mkdir` command.
@@ -88,183 +77,210 @@ pub(crate) async fn mkdir(request: &Request<'_>, output: &mut Output<'_>) -> Res
         return Err(Failure::new("", "usage: mkdir FOLDER[/PATH]..."));
     }
 
-    let mut batches = Batches::default();
+    let may_exist = request.flags.bool("parents");
+    let mut changes = Vec::new();
     for argument in request.args {
-        let Place { folder, path, .. } = Place::parse(argument)?;
-        let may_exist = request.flags.bool("parents");
-        batches.push(&folder, FolderChange::Mkdir { path, may_exist });
+        let Place { path } = Place::parse(argument)?;
+        changes.push(TreeChange::Mkdir { path, may_exist });
     }
-    batches.send(request, output).await
+
+    let wanted = TreeRequest::new(changes);
+    report::changes(&request.client.change_tree(&wanted, None).await?, output)
 }
 
 /// Runs the `cp` command.
 pub(crate) async fn cp(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let client = &request.client;
     let (sources, target) = sources_and_target(request, "cp")?;
+    let at = moment::of(request.flags)?;
     let to = target.as_target(sources.len());
-    let becomes_folder = target.is_new_name(&request.client).await? && sources.len() == 1;
+    let becomes_folder = target.is_new_name(client).await? && sources.len() == 1;
 
-    let mut batches = Batches::default();
+    let mut changes = Vec::new();
+    let mut includes_until = None;
     for argument in sources {
-        let source = Source::find(request, argument, output).await?;
-        if source.is_directory && !request.flags.bool("recursive") {
+        let found = Original::find(client, argument, at, &to, output).await;
+        if found.is_err() {
+            note_if_local(argument, output);
+        }
+
+        let mut original = found?;
+        if original.is_directory && !request.flags.bool("recursive") {
             let cause = format!("{argument:?} is a directory; copy it with \"cp -r\"");
             return Err(Failure::new("", cause));
         }
+        if becomes_folder && original.is_directory || argument.as_encoded_bytes().ends_with(b"/.") {
+            original.take_entries();
+        }
 
-        let in_same_folder = Place::parse(argument)
-            .ok()
-            .filter(|place| place.folder == target.folder && !request.flags.is_set("at"));
-        let change = match in_same_folder {
-            Some(Place { path, .. }) => FolderChange::Copy {
-                from: path,
-                to: to.clone(),
-            },
-            None if becomes_folder && source.is_directory => source.entries().link(&to),
-            None => source.link(&to),
-        };
-        batches.push(&target.folder, change);
+        includes_until = includes_until.max(original.includes_until);
+        changes.push(original.change);
     }
-    batches.send(request, output).await
+
+    let wanted = TreeRequest::new(changes);
+    report::changes(&client.change_tree(&wanted, None).await?, output)?;
+    source::require_exact(includes_until)
 }
 
-/// Runs the `mv` command. What goes to another folder is removed only once that has it.
+/// Runs the `mv` command.
 pub(crate) async fn mv(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let client = &request.client;
     let (sources, target) = sources_and_target(request, "mv")?;
-    let to = target.as_target(sources.len());
+    let replace = !request.flags.bool("no-clobber");
 
-    let mut arrivals = Batches::default();
-    let mut removals = Batches::default();
+    let mut folders = KnownFolders::default();
+    let mut changes = Vec::new();
+    let mut is_rename = false;
     for argument in sources {
-        let place = movable(request, argument).await?;
-        if place.folder == target.folder {
-            let change = FolderChange::Move {
-                from: place.path,
-                to: to.clone(),
-            };
-            arrivals.push(&target.folder, change);
+        let Some(place) = folders.place_of(client, argument).await? else {
+            let to = target.as_target(sources.len());
+            changes.push(move_of_pin(client, argument, to, replace, output).await?);
             continue;
-        }
-
-        let source = Source::find(request, argument, output).await?;
-        let removal = FolderChange::Remove {
-            path: place.path,
-            recursive: true,
-            expect: source.cid.to_string(),
         };
-        removals.push(&place.folder, removal);
-        arrivals.push(&target.folder, source.link(&to));
+
+        is_rename = sources.len() == 1 && place.is_folder() && !place.path.ends_with("/.");
+        let to = if is_rename {
+            target.path.clone()
+        } else {
+            target.as_target(sources.len())
+        };
+        let from = place.path;
+        changes.push(TreeChange::Move { from, to, replace });
     }
 
-    if target.is_new_name(&request.client).await? {
-        let folder = &target.folder;
-        let cause = format!("there is no folder {folder:?}; to create it, write {folder}/");
+    if !is_rename && target.is_new_name(client).await? {
+        let mut cause = target.absence();
+        if matches!(changes[..], [TreeChange::MovePin { .. }]) {
+            cause.push_str(". To rename a pin, run \"pin edit --name NEW NAME\"");
+        }
         return Err(Failure::new("", cause));
     }
-    arrivals.send(request, output).await?;
-    removals.send(request, output).await
+
+    let mut wanted = TreeRequest::new(changes);
+    wanted.force = request.flags.bool("force");
+    report::changes(&client.change_tree(&wanted, None).await?, output)
 }
 
-/// Parses a source of `mv`, which must be inside a folder.
-async fn movable(request: &Request<'_>, argument: &OsStr) -> Result<Place, Failure> {
-    if let Ok(place) = Place::parse(argument)
-        && names::published(&request.client, &place.folder)
-            .await?
-            .is_some()
-    {
-        if !place.is_top() {
-            return Ok(place);
+/// Returns the change that moves the pin with a CID or a name.
+async fn move_of_pin(
+    client: &RestClient,
+    argument: &OsStr,
+    to: String,
+    replace: bool,
+    output: &mut Output<'_>,
+) -> Result<TreeChange, Failure> {
+    let text = argument.to_string_lossy();
+    let given_cid = parse_cid(&text).ok();
+    let found = match given_cid {
+        Some(cid) => Ok(Some(cid)),
+        None => names::find_pin(client, &text, Lookup::Removal, output).await,
+    };
+
+    let cid = match found {
+        Ok(Some(cid)) => cid,
+        Ok(None) => {
+            note_if_local(argument, output);
+            let cause = format!(
+                "{argument:?} is neither in a folder nor a pin; \"cp\" copies a part of a pin"
+            );
+            return Err(Failure::new("", cause));
         }
+        Err(NameError::Ambiguous(failure) | NameError::Other(failure)) => return Err(failure),
+    };
 
-        let folder = place.folder;
-        let cause = format!(
-            "a folder keeps its name; \"cp -r {folder} NEW\" copies it without its history, and \
-             \"names rm {folder}\" removes it"
-        );
-        return Err(Failure::new("", cause));
+    let name = if given_cid.is_some() || text.contains('…') {
+        String::new()
+    } else {
+        names::stored_spelling(&names::names_of(client, cid).await?, &text)
+    };
+    Ok(TreeChange::MovePin {
+        cid,
+        name,
+        to,
+        replace,
+    })
+}
+
+fn note_if_local(argument: &OsStr, output: &mut Output<'_>) {
+    if Path::new(argument).exists() {
+        output.note(&format!(
+            "{argument:?} is on this machine. To upload it, use \"put\"."
+        ));
     }
-
-    let cause = format!(
-        "{argument:?} is not in a folder; \"cp\" copies a pin into one, and \"pin edit --name NEW \
-         NAME\" renames a pin"
-    );
-    Err(Failure::new("", cause))
 }
 
 fn sources_and_target<'a>(
     request: &Request<'a>,
     verb: &str,
 ) -> Result<(&'a [OsString], Place), Failure> {
-    match request.args {
-        [_, .., target] if target.as_encoded_bytes().starts_with(b".") => {
-            let cause = format!("{target:?} is no folder; to copy to this machine, use \"get\"");
-            Err(Failure::new("", cause))
-        }
-        [sources @ .., target] if !sources.is_empty() => Ok((sources, Place::parse(target)?)),
-        _ => {
-            let usage = format!("usage: {verb} SOURCE... FOLDER[/PATH]");
-            Err(Failure::new("", usage))
-        }
+    let Some((target, sources @ [_, ..])) = request.args.split_last() else {
+        let usage = format!("usage: {verb} SOURCE... FOLDER[/PATH]");
+        return Err(Failure::new("", usage));
+    };
+
+    if Path::new(target).starts_with(".") || Path::new(target).starts_with("..") {
+        let cause = format!("{target:?} is no folder; to copy to this machine, use \"get\"");
+        return Err(Failure::new("", cause));
     }
+    Ok((sources, Place::parse(target)?))
 }
 
-/// Content that is copied by its CID.
-struct Source {
-    cid: Cid,
-    /// Its name in the target, or `.` for its entries.
-    name: String,
+/// A source of `cp`.
+struct Original {
+    /// The change that copies it.
+    change: TreeChange,
     /// Whether it is known to be a directory.
     is_directory: bool,
+    includes_until: Option<Time>,
 }
 
-impl Source {
+impl Original {
     async fn find(
-        request: &Request<'_>,
+        client: &RestClient,
         argument: &OsStr,
+        at: Option<FolderMoment>,
+        to: &str,
         output: &mut Output<'_>,
     ) -> Result<Self, Failure> {
-        let command = |path: &str, _: &[u8]| format!("cp {path} TARGET");
-        let located = content::locate(request, argument, command, output).await;
-        if located.is_err() && Path::new(argument).exists() {
-            output.note(&format!(
-                "{argument:?} is on this machine. To upload it, use \"put\"."
-            ));
+        let to = to.to_owned();
+        if let Some(source) = Source::parse(argument, at)?
+            && let Some(item) = source.resolve(client).await?
+        {
+            let at = source.at.map(|at| at.to_string()).unwrap_or_default();
+            let from = source.path;
+            return Ok(Self {
+                change: TreeChange::Copy { from, to, at },
+                is_directory: item.entry.kind == FileKind::Directory,
+                includes_until: item.includes_until,
+            });
         }
-        let (path, name) = located?;
 
-        let name = String::from_utf8(name)
-            .map_err(|_| Failure::new("", format!("{argument:?} is not UTF-8")))?;
-        let mut source = Self {
-            cid: path.root,
-            name,
-            is_directory: false,
-        };
+        let command = |path: &str, _: &[u8]| format!("cp {path} TARGET");
+        let (path, name) = names::pinned_path(client, argument, command, output).await?;
+        let name = from_bytes(&name);
 
         // The cluster may still have to fetch a bare CID.
-        if !path.segments.is_empty() || parse_cid(&source.name).is_err() {
-            let entry = request.client.content_stat(&path).await?;
-            source.cid = entry.cid;
-            source.is_directory = entry.kind == FileKind::Directory;
-        }
-
-        if argument.as_encoded_bytes().ends_with(b"/.") {
-            Ok(source.entries())
+        let (cid, is_directory) = if path.segments.is_empty() && parse_cid(&name).is_ok() {
+            (path.root, false)
         } else {
-            Ok(source)
-        }
+            let entry = client.content_stat(&path).await?;
+            (entry.cid, entry.kind == FileKind::Directory)
+        };
+        Ok(Self {
+            change: TreeChange::Link { cid, name, to },
+            is_directory,
+            includes_until: None,
+        })
     }
 
-    fn entries(self) -> Self {
-        Self {
-            name: ".".to_owned(),
-            ..self
-        }
-    }
-
-    fn link(self, to: &str) -> FolderChange {
-        FolderChange::Link {
-            cid: self.cid,
-            name: self.name,
-            to: to.to_owned(),
+    /// Copies the entries of the directory in place of the directory.
+    fn take_entries(&mut self) {
+        match &mut self.change {
+            TreeChange::Copy { from, .. } if !from.ends_with("/.") => {
+                *from = format!("{}/.", from.trim_end_matches('/'));
+            }
+            TreeChange::Link { name, .. } => ".".clone_into(name),
+            _ => {}
         }
     }
 }

@@ -1,41 +1,35 @@
-//! The `versions` command and the flag `--at`.
-
-use std::ffi::OsStr;
+//! The `versions` command.
 
 use args::declare::command;
 use args::table::{Argument, Command, Flag};
+use cluster_types::PathVersion;
+use cluster_types::byte_text::printable;
 use cluster_types::go::time::Time;
 use cluster_types::values::format_size;
-use cluster_types::{ContentPath, FolderMoment, PathVersion};
-use percent_encoding::percent_decode_str;
 
 use super::path::Place;
+use super::report;
 use crate::answer::{Cell, Rows};
-use crate::output::format::{Lines, Text, put_line};
+use crate::output::format::{Lines, Text, put};
 use crate::output::{Failure, Output};
-use crate::request::{Request, cid};
+use crate::request::Request;
 
 pub(crate) fn versions_command() -> Command {
     command(
         "versions",
         "<folder>[/path]",
-        "List what a path in a folder has had",
+        "List the versions of a file, a directory or a folder",
         "
 Lists each content of the path, the latest first, even if it has been removed. Give
-a version to the flag --at of ls, cat, get or cp.
+a version to the flag --at of ls, cat, get or cp. A file that has moved keeps its
+versions. Read one from before the move at the path that its line shows.
 ",
-        vec![],
+        vec![Flag::bool(
+            "drop-older",
+            "delete all versions of a folder but the latest, which cannot be undone",
+        )],
     )
     .taking(&[Argument::Content])
-}
-
-/// Declares the flag `--at`.
-pub(crate) fn at_flag() -> Flag {
-    Flag::string(
-        "at",
-        "read a folder as it was: a version such as 12, an age such as 2d, or a date in UTC",
-        "",
-    )
 }
 
 /// Runs the `versions` command.
@@ -47,48 +41,37 @@ pub(crate) async fn versions(
         return Err(Failure::new("", "usage: versions FOLDER[/PATH]"));
     };
 
-    let Place { folder, path, .. } = Place::parse(argument)?;
-    let found = request.client.folder_history(&folder, &path, None).await?;
+    let place = Place::parse(argument)?;
+    if request.flags.bool("drop-older") {
+        return drop_older(request, &place, output).await;
+    }
+
+    let found = request.client.tree_versions(&place.path).await?;
     output.list(Some(&found))
 }
 
-/// Returns where the content is that a path had at the moment of `--at`, and its name.
-pub(crate) async fn locate(
+async fn drop_older(
     request: &Request<'_>,
-    argument: &OsStr,
+    place: &Place,
     output: &mut Output<'_>,
-) -> Result<(ContentPath, Vec<u8>), Failure> {
-    let moment = FolderMoment::parse(request.flags.string("at"), Time::now())
-        .map_err(|cause| Failure::new("reading --at", cause))?;
-    let Place { folder, path, .. } = Place::parse(argument)?;
-
-    let client = &request.client;
-    let found = client.folder_history(&folder, &path, Some(moment)).await?;
-    let Some(version) = found.first() else {
-        let cause = format!("{argument:?} did not exist at {moment}");
-        return Err(Failure::new("", cause));
-    };
-
-    if let Some(until) = version.includes_until {
-        output.inform(&format!(
-            "This has every file of that moment, and may have those that were added until {until}."
-        ));
+) -> Result<(), Failure> {
+    let folder = printable(place.folder());
+    if !place.is_folder() {
+        let path = printable(&place.path);
+        let cause = format!("--drop-older takes a whole folder, and {path:?} is inside {folder:?}");
+        return Err(Failure::new("reading the arguments", cause));
     }
 
-    let mut parts = version.source.split('/');
-    let source = ContentPath {
-        root: cid(parts.next().unwrap_or_default())?,
-        segments: parts
-            .map(|name| percent_decode_str(name).collect())
-            .collect(),
-    };
-    let name = path.split('/').rfind(|name| !matches!(*name, "" | "."));
-    Ok((source, name.unwrap_or(&folder).into()))
+    let question = format!("Delete the older versions of {folder:?}, which cannot be undone");
+    output.confirm(&question, "dropping the versions")?;
+
+    let deleted = request.client.drop_older_versions(place.folder()).await?;
+    report::deletion(&deleted, output)
 }
 
 impl Text for PathVersion {
     fn text(&self, _: Time, out: &mut Lines) {
-        put_line!(
+        put!(
             out,
             "Version {} | {} | {} | {} | {} | {}",
             self.version,
@@ -98,18 +81,23 @@ impl Text for PathVersion {
             format_size(self.size),
             self.cid
         );
+        if !self.moved_from.is_empty() {
+            put!(out, " | Moved from: {}", printable(&self.moved_from));
+        }
+        out.end_line();
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
         let cells = vec![
             Cell::number(self.version),
-            Cell::time(self.time),
+            Cell::local_time(self.time),
             Cell::text(self.state.as_str()),
             Cell::Bytes(self.size),
             Cell::Cid(self.cid),
+            Cell::text(printable(&self.moved_from)),
         ];
         Some(Rows::one(
-            &["version", "time", "state", "size", "cid"],
+            &["version", "time", "state", "size", "cid", "from"],
             cells,
         ))
     }

@@ -1,40 +1,29 @@
-//! The commands that change a folder and read its history. `put` is among the uploads.
+//! The commands for the tree of files, whose top has the folders. `put` is among the uploads.
+//!
+//! The peer has the rules. These modules turn arguments into requests, and print the responses.
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `path` | a folder's name with a path in it |
+//! | `path` | the arguments that name a place to change |
+//! | `source` | the arguments that name something to read |
+//! | `moment` | the flag `--at` |
+//! | `listing` | the rows of `ls` |
+//! | `search` | `find` in folders and directories |
+//! | `sizes` | `du` of a path |
 //! | `change` | `mkdir`, `cp` and `mv` |
-//! | `remove` | `rm` of a path |
-//! | `history` | `versions` and `--at` |
-//! | `search` | `find --inside` |
-//! | `rows` | the one row of a folder in `ls` |
+//! | `remove` | `rm` of paths and folders |
+//! | `history` | `versions` |
+//! | `trash` | the `trash` commands |
+//! | `report` | what a change or a deletion has done |
 
 pub(super) mod change;
 pub(super) mod history;
+pub(super) mod listing;
+pub(super) mod moment;
 pub(super) mod path;
 pub mod remove;
-pub(super) mod rows;
+pub(super) mod report;
 pub mod search;
-
-use cluster_types::{ChangedFolder, NameVersion};
-
-use super::output::{Failure, Output};
-
-/// Prints the version that a change has made, and what has become of shares.
-pub(super) fn report(changed: &ChangedFolder, output: &mut Output<'_>) -> Result<(), Failure> {
-    let NameVersion {
-        name, version, cid, ..
-    } = &changed.version;
-    output.record(changed, &format!("{name} | Version {version} | {cid}"))?;
-
-    for share in &changed.ended_links {
-        output.note(&format!("The link {share} has ended."));
-    }
-    for share in &changed.remaining_links {
-        output.note(&format!(
-            "Warning: the link {share} still shows what was removed. To end it, run \"token revoke \
-             {share}\"."
-        ));
-    }
-    Ok(())
-}
+pub(super) mod sizes;
+pub(super) mod source;
+pub mod trash;

@@ -1,13 +1,18 @@
-//! `find --inside`, which walks the stored directories and prints each hit at once.
+//! `find` in folders, which the peer searches, and in the directories of pins, which ctl walks.
 
 use std::ffi::OsStr;
 
 use args::table::{Flag, Values};
-use cluster_client::{self as client, RestClient};
-use cluster_types::{ContentEntry, ContentPath, FileKind, Pin, PinQuery, PinTypes};
+use cluster_client::{self as client, Items, RestClient};
+use cluster_types::byte_text::printable;
+use cluster_types::{
+    ContentEntry, ContentPath, FileKind, PartyKind, Pin, PinQuery, PinTypes, TreeItem, TreeQuery,
+};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future, stream};
 use glob::Pattern;
 
+use super::listing::Listed;
+use super::source::{self, Source};
 use crate::content::tree;
 use crate::lookup::find::{Wanted, comparable};
 use crate::lookup::{labels, names};
@@ -45,7 +50,7 @@ struct Matcher<'a> {
 
 impl<'a> Matcher<'a> {
     fn new(wanted: &'a Wanted) -> Self {
-        let text = comparable(&wanted.text);
+        let text = comparable(&printable(&wanted.text));
         Self {
             wanted,
             pattern: Pattern::new(&text).ok(),
@@ -61,25 +66,116 @@ impl<'a> Matcher<'a> {
     }
 }
 
-/// Runs `find --inside`.
+/// Prints what `find TEXT` finds in all folders. Returns `false` if the peer or the token has none.
+pub async fn in_folders(
+    client: &RestClient,
+    text: &str,
+    output: &mut Output<'_>,
+) -> Result<bool, Failure> {
+    let wanted = Wanted {
+        text: text.to_owned(),
+        glob: None,
+    };
+    in_tree(client, &wanted, output).await
+}
+
+/// Like [`in_folders`], for any search.
+pub(crate) async fn in_tree(
+    client: &RestClient,
+    wanted: &Wanted,
+    output: &mut Output<'_>,
+) -> Result<bool, Failure> {
+    let Some(items) = source::list_top(client, &query(wanted, output)).await? else {
+        return Ok(false);
+    };
+    show(items, wanted, "", 0, output).await?;
+    Ok(true)
+}
+
+/// Returns the query of a search. It has one pattern, so [`show`] applies a second one.
+fn query(wanted: &Wanted, output: &Output<'_>) -> TreeQuery {
+    let pattern = match &wanted.glob {
+        Some(glob) if wanted.text.is_empty() => glob.as_str(),
+        _ => wanted.text.as_str(),
+    };
+
+    let mut query = TreeQuery::default();
+    query.is_recursive = true;
+    query.has_dates = output.is_for_person();
+    pattern.clone_into(&mut query.pattern);
+    query
+}
+
+/// Prints the hits of the peer. `start` and `depth` are those of [`Listed::new`].
+async fn show(
+    items: Items<TreeItem>,
+    wanted: &Wanted,
+    start: &str,
+    depth: usize,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let mut includes_until = None;
+    let hits = items.try_filter(|item| future::ready(wanted.fits_glob(&item.entry.name)));
+    let rows = hits.map_ok(|item| {
+        includes_until = includes_until.max(item.includes_until);
+        Listed::new(item, start, depth)
+    });
+    output.stream(rows).await?;
+
+    source::require_exact(includes_until)
+}
+
+/// Runs `find --inside` or `find --in`.
 pub(crate) async fn find(
     request: &Request<'_>,
     wanted: &Wanted,
     output: &mut Output<'_>,
 ) -> Result<(), Failure> {
     let client = &request.client;
-    let wanted = Matcher::new(wanted);
+    if request.flags.is_set("in") {
+        return below(client, request.flags.string("in"), wanted, output).await;
+    }
 
-    let roots = if request.flags.is_set("in") {
-        let given = request.flags.string("in");
-        let (path, _) = names::content_path(client, OsStr::new(given), output).await?;
-        let label = given.trim_end_matches('/').to_owned();
-        stream::iter([Ok(Root { label, path })]).boxed()
-    } else {
-        let published = published_roots(client).await?;
-        let published = stream::iter(published).map(Ok);
-        published.chain(pinned_roots(client)).boxed()
-    };
+    // A folder that cannot be read must not hide the hits in the pins.
+    let searched = in_tree(client, wanted, output).await;
+    if matches!(searched, Err(Failure::Gone)) {
+        return Err(Failure::Gone);
+    }
+
+    let takes_versions = matches!(searched, Ok(false));
+    let roots = pinned_roots(client, takes_versions).boxed();
+    let walked = walk(client, roots, wanted, output).await;
+    searched.and(walked)
+}
+
+/// Searches below one path, which is in a folder or in a pin.
+async fn below(
+    client: &RestClient,
+    given: &str,
+    wanted: &Wanted,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    if let Some(source) = Source::parse(OsStr::new(given), None)?
+        && let Some(items) = source.list(client, query(wanted, output)).await?
+    {
+        return show(items, wanted, given, source.depth(), output).await;
+    }
+
+    let command = |path: &str, _: &[u8]| format!("find --in {path} TEXT");
+    let (path, _) = names::pinned_path(client, OsStr::new(given), command, output).await?;
+    let label = given.trim_end_matches('/').to_owned();
+    let roots = stream::iter([Ok(Root { label, path })]).boxed();
+    walk(client, roots, wanted, output).await
+}
+
+/// Walks directories, and prints each hit at once.
+async fn walk(
+    client: &RestClient,
+    roots: Items<Root>,
+    wanted: &Wanted,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
+    let wanted = Matcher::new(wanted);
 
     // A directory that cannot be read must not hide the hits in the others.
     let mut unread = Vec::new();
@@ -90,46 +186,26 @@ pub(crate) async fn find(
     });
     output.stream(Box::pin(found)).await?;
 
-    if let Some(error) = unread.pop() {
-        return Err(Failure::during("searching every directory", error));
+    match unread.pop() {
+        Some(error) => Err(Failure::during("searching every directory", error)),
+        None => Ok(()),
     }
-    if !output.has_items() && output.is_for_person() {
-        output.note("Nothing matches.");
-    }
-    Ok(())
 }
 
-/// Returns the latest version of each published directory.
-async fn published_roots(client: &RestClient) -> Result<Vec<Root>, Failure> {
-    if client.sees_only_own_pins().await? {
-        return Ok(Vec::new());
-    }
-
-    let mut roots = Vec::new();
-    for published in client.published_names().await? {
-        let Some(version) = published.latest.or(published.current) else {
-            continue;
-        };
-
-        let path = ContentPath::from(version.cid);
-        let entry = client.content_stat(&path).await;
-        if !entry.is_ok_and(|entry| entry.kind != FileKind::Directory) {
-            let label = published.name;
-            roots.push(Root { label, path });
-        }
-    }
-    Ok(roots)
-}
-
-/// Yields the directories that are pinned in their own right.
-fn pinned_roots(client: &RestClient) -> impl Stream<Item = client::Result<Root>> + Send + use<> {
+/// Yields the directories that are pinned in their own right. With `takes_versions`, the versions
+/// of folders count too, because the peer cannot search those.
+fn pinned_roots(
+    client: &RestClient,
+    takes_versions: bool,
+) -> impl Stream<Item = client::Result<Root>> + Send + use<> {
     let query = PinQuery {
         types: PinTypes::parse("pin,meta-pin").unwrap_or_default(),
         ..PinQuery::default()
     };
 
-    labels::pins(client, &query).try_filter_map(|found| {
-        let is_wanted = found.file.kind == Some(FileKind::Directory) && has_own_claim(&found.pin);
+    labels::pins(client, &query).try_filter_map(move |found| {
+        let is_root = has_own_claim(&found.pin) || takes_versions && found.pin.has_versions();
+        let is_wanted = is_root && found.file.kind == Some(FileKind::Directory);
         let label = match found.label() {
             "" => found.pin.cid.to_string(),
             label => label.to_owned(),
@@ -142,7 +218,7 @@ fn pinned_roots(client: &RestClient) -> impl Stream<Item = client::Result<Root>>
 /// Returns whether a pin is more than a version of a name, or something that the cluster holds.
 fn has_own_claim(pin: &Pin) -> bool {
     pin.claims().iter().any(|claim| {
-        let is_version = cluster_types::VersionClaim::of(&claim.party, &pin.cid).is_some();
+        let is_version = claim.party.kind() == PartyKind::Name;
         !is_version && !claim.is_given_up() && !claim.party.is_internal()
     })
 }

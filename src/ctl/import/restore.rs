@@ -84,7 +84,12 @@ pub(super) async fn all<'a>(
                 Err(error) => report.on_refused(entry, &error),
                 Ok((written, existed)) => {
                     report.on_submitted(existed);
-                    report_differences(entry, pin, &written, report, progress);
+
+                    let mut expected = pin.clone();
+                    for warning in versions.relocate(&mut expected) {
+                        progress.note(&format!("Warning: {warning}"));
+                    }
+                    report_differences(entry, &expected, &written, report, progress);
                     pending.push(Pending::new(entry, written, existed));
                 }
             }
@@ -99,12 +104,7 @@ async fn read_versions<'a>(
     pins: impl Iterator<Item = &'a Pin>,
 ) -> client::Result<Versions> {
     let published: Vec<Pin> = pins.filter(|pin| pin.has_versions()).cloned().collect();
-    let live = if published.is_empty() {
-        Vec::new()
-    } else {
-        retry(|| client.published_names()).await?
-    };
-    Ok(Versions::new(&published, &live))
+    retry(|| Versions::read(client, &published)).await
 }
 
 /// Restores one pin. Returns the pin of the pinset, and whether it existed before.
@@ -122,6 +122,7 @@ async fn one(
 
     let mut pin = saved.clone();
     versions.hold_back(&mut pin);
+    versions.relocate(&mut pin);
     let written = retry(|| client.restore_archived(&pin, stream::empty().boxed())).await?;
     versions.on_written(&written);
 

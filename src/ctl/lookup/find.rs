@@ -1,15 +1,16 @@
-//! The `find` command, which searches the names and the metadata of pins.
+//! The `find` command, which searches the names in folders, and the names and metadata of pins.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
 
 use args::declare::command;
 use args::table::{Argument, Command, Flag};
-use cluster_types::{FilePin, FileQuery, PinTypes};
+use cluster_types::byte_text::{from_bytes, printable};
+use cluster_types::{FilePin, FileQuery, PinTypes, spellings};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use glob::Pattern;
 
-use super::spellings;
+use super::labels::is_only_for_folders;
 use crate::folders::search;
 use crate::output::{Failure, Output};
 use crate::pinset::file_info::all_names;
@@ -32,7 +33,10 @@ pub(crate) fn declare() -> Command {
         "find",
         "[TEXT...]",
         "Search the names and the metadata of what is stored",
-        "\nTEXT is any part of a name or of the metadata, in upper or lower case.\n",
+        "
+TEXT is any part of a name or of the metadata, in upper or lower case. It searches all
+that is in folders, and the names of pins. --inside looks into pinned directories too.
+",
         flags,
     )
     .taking(&[Argument::Cid])
@@ -40,7 +44,7 @@ pub(crate) fn declare() -> Command {
 
 /// What a name must contain and fit. Case and Unicode normalisation do not matter.
 pub(crate) struct Wanted {
-    /// A part of the name. It may be empty.
+    /// A part of the name. It may be empty, and has the form of [`cluster_types::byte_text`].
     pub(crate) text: String,
     pub(crate) glob: Option<Pattern>,
 }
@@ -59,7 +63,7 @@ impl Wanted {
             return Err(Failure::new("", "give a part of a name to search for"));
         }
         Ok(Self {
-            text: text.to_string_lossy().into_owned(),
+            text: from_bytes(text.as_encoded_bytes()),
             glob,
         })
     }
@@ -79,19 +83,50 @@ pub(crate) fn comparable(name: &str) -> String {
 /// Runs the `find` command.
 pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let wanted = Wanted::of(request)?;
-    if search::is_requested(request.flags) {
-        if request.flags.is_set("metadata") {
-            let cause = "only pins have metadata, and not the files inside them";
-            return Err(Failure::new("reading the arguments", cause));
+    let is_inside = search::is_requested(request.flags);
+    let has_metadata = request.flags.is_set("metadata");
+
+    if is_inside && has_metadata {
+        let cause = "only pins have metadata, and not the files inside them";
+        return Err(Failure::new("reading the arguments", cause));
+    } else if is_inside {
+        search::find(request, &wanted, output).await?;
+    } else if has_metadata {
+        find_pins(request, &wanted, false, output).await?;
+    } else {
+        // A folder that cannot be read must not hide the pins.
+        let searched = search::in_tree(&request.client, &wanted, output).await;
+        if matches!(searched, Err(Failure::Gone)) {
+            return Err(Failure::Gone);
         }
-        return search::find(request, &wanted, output).await;
+
+        let has_tree = !matches!(searched, Ok(false));
+        let listed = find_pins(request, &wanted, has_tree, output).await;
+        searched.and(listed)?;
     }
 
+    if !output.has_items() && output.is_for_person() {
+        output.note(if is_inside {
+            "Nothing matches."
+        } else {
+            "Nothing matches. \"find --inside\" searches in pinned directories too."
+        });
+    }
+    Ok(())
+}
+
+/// Prints the pins that match. With `hides_folders`, it leaves out those that only folders need.
+async fn find_pins(
+    request: &Request<'_>,
+    wanted: &Wanted,
+    hides_folders: bool,
+    output: &mut Output<'_>,
+) -> Result<(), Failure> {
     let mut query = FileQuery::default();
     query.pins.types = PinTypes::parse("pin,meta-pin").unwrap_or_default();
     query.pins.metadata = query::metadata_of(request.flags)?;
 
-    let spellings = spellings::all_of(&wanted.text);
+    let spellings = spellings::all_of(&printable(&wanted.text));
     let mut seen = (spellings.len() > 1).then(HashSet::new);
     let found = stream::iter(spellings).flat_map(|text| {
         let mut query = query.clone();
@@ -103,12 +138,8 @@ pub(crate) async fn find(request: &Request<'_>, output: &mut Output<'_>) -> Resu
         let is_new = seen.as_mut().is_none_or(|seen| seen.insert(pin.cid));
         let names = all_names(pin, Some(file));
         let fits = wanted.glob.is_none() || names.iter().any(|name| wanted.fits_glob(name));
-        future::ready(is_new && fits)
+        let is_hidden = hides_folders && is_only_for_folders(pin);
+        future::ready(is_new && fits && !is_hidden)
     };
-    output.stream(found.try_filter(is_shown)).await?;
-
-    if !output.has_items() && output.is_for_person() {
-        output.note("Nothing matches. \"find --inside\" searches in directories too.");
-    }
-    Ok(())
+    output.stream(found.try_filter(is_shown)).await
 }

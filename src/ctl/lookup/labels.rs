@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use cluster_client::{self as client, Items, RestClient};
 use cluster_types::{
-    AuditRow, Cid, FileInfo, FilePin, FileQuery, GlobalPinInfo, Pin, PinMove, PinQuery, RemovedPin,
-    RestoredPin, Why,
+    AuditRow, Cid, Claim, FileInfo, FilePin, FileQuery, GlobalPinInfo, PartyKind, Pin, PinMove,
+    PinQuery, RemovedPin, RestoredPin, Why,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 
@@ -66,6 +66,21 @@ pub fn every_name(pin: &Pin, file: Option<&FileInfo>) -> Vec<String> {
     names
         .chain(pin.version_claims().map(|version| version.name))
         .collect()
+}
+
+/// Returns whether a pin is only a version, or is only kept for a history, a share, the trash or
+/// the pin that replaces it. A list of what is stored shows the folders in its place.
+pub fn is_only_for_folders(pin: &Pin) -> bool {
+    let is_for_folders = |claim: &Claim| match claim.party.kind() {
+        PartyKind::Name => pin.has_versions(),
+        kind => kind == PartyKind::Successor,
+    };
+
+    let claims = pin.claims();
+    let has_other_owner = claims
+        .iter()
+        .any(|claim| !is_for_folders(claim) && !claim.is_given_up());
+    !has_other_owner && claims.iter().any(is_for_folders)
 }
 
 /// Returns a removed pin with what is known about its content.

@@ -4,13 +4,12 @@
 //! names with IDs. For output, [`labels`] finds the name to show for a pin. The shell uses the same
 //! lookups.
 //!
-//! `find` is the command that searches pins. `spellings` lets a name match in either of
-//! Unicode's normal forms.
+//! `located` looks in folders before pins, and `find` is the command that searches both.
 
 pub(crate) mod find;
 pub mod labels;
+pub(crate) mod located;
 pub mod names;
 pub(crate) mod namesakes;
 pub(crate) mod ownership;
 pub mod peer_names;
-pub(crate) mod spellings;

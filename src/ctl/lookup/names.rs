@@ -8,10 +8,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use args::table::{Argument, Run};
 use cluster_client::{self as client, RestClient, parse_path};
 use cluster_types::text::enumerate_first;
-use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid};
+use cluster_types::{Cid, Claim, ContentPath, FilePin, PinQuery, cid_begins, parse_cid, spellings};
 use futures::{StreamExt as _, TryStreamExt as _, future};
 
-use super::labels;
+use super::{labels, located};
 use crate::escape::quote;
 use crate::output::{Failure, Output};
 
@@ -154,20 +154,23 @@ pub async fn find_pin(
     }
 }
 
-/// Resolves a CID or a name with an optional path. Also returns what the user called the content:
-/// the last part of the argument. A published name wins over the pins whose names begin with it and
-/// a slash.
+/// Resolves a path in a folder, or a CID or a name with an optional path. Also returns what the
+/// user called the content: the last part of the argument. A folder wins over the pins whose names
+/// begin with its name and a slash.
 pub async fn content_path(
     client: &RestClient,
     argument: &OsStr,
     output: &mut Output<'_>,
 ) -> Result<(ContentPath, Vec<u8>), Failure> {
-    content_path_for(client, argument, |path, _| format!("ls {path}"), output).await
+    let command = |path: &str, _: &[u8]| format!("ls {path}");
+    let found = located::locate(client, argument, None, command, output).await?;
+    Ok((found.path, found.name))
 }
 
-/// Like [`content_path`]. If the name has several versions, the error suggests a command line, which
-/// `command` builds from the quoted path of the latest version and the content's name.
-pub(crate) async fn content_path_for(
+/// Like [`content_path`], for an argument that the tree does not have. If the name has several
+/// versions, the error suggests a command line, which `command` builds from the quoted path of the
+/// latest version and the content's name.
+pub(crate) async fn pinned_path(
     client: &RestClient,
     argument: &OsStr,
     command: impl FnOnce(&str, &[u8]) -> String,
@@ -191,11 +194,7 @@ pub(crate) async fn content_path_for(
         return Err(failure("contains \"..\"; give the path without it"));
     }
 
-    let name = parts()
-        .rfind(|part| !matches!(*part, b"" | b"."))
-        .unwrap_or_default()
-        .to_vec();
-
+    let name = last_name(text);
     let first = parts().next().unwrap_or_default();
     match parse_cid(&String::from_utf8_lossy(first)) {
         Ok(root) => return Ok((ContentPath::below(root, &text[first.len()..]), name)),
@@ -205,6 +204,7 @@ pub(crate) async fn content_path_for(
         Err(_) => {}
     }
 
+    // A peer of release 0.4.0 has published names, but no tree.
     if let Some(root) = published(client, &String::from_utf8_lossy(first)).await? {
         return Ok((ContentPath::below(root, &text[first.len()..]), name));
     }
@@ -235,6 +235,13 @@ pub(crate) async fn content_path_for(
             Err(Failure::new(ERROR_CONTEXT, cause))
         }
     }
+}
+
+/// Returns the last name in a path.
+pub(super) fn last_name(path: &[u8]) -> Vec<u8> {
+    let mut parts = path.split(|byte| *byte == b'/');
+    let last = parts.rfind(|part| !matches!(*part, b"" | b"."));
+    last.unwrap_or_default().to_vec()
 }
 
 /// Calls the first of the sorted candidates the latest, if that is certain.
@@ -374,7 +381,7 @@ async fn stored_pins(
     }
 
     let mut found = Vec::new();
-    for name in super::spellings::all_of(text) {
+    for name in spellings::all_of(text) {
         if found.is_empty() {
             found = super::ownership::pins_named(client, &name, lookup, warnings).await?;
         }
@@ -393,7 +400,7 @@ pub(crate) async fn names_of(client: &RestClient, cid: Cid) -> client::Result<BT
 /// Returns the one of a pin's `names` that the user has typed as `text`, or else `text`.
 pub(crate) fn stored_spelling(names: &BTreeSet<String>, text: &str) -> String {
     let bare = text.strip_suffix('/').unwrap_or(text);
-    let mut spellings = [text, bare].into_iter().flat_map(super::spellings::all_of);
+    let mut spellings = [text, bare].into_iter().flat_map(spellings::all_of);
     spellings
         .find(|spelling| names.contains(spelling))
         .unwrap_or_else(|| text.to_owned())

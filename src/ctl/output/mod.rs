@@ -6,6 +6,7 @@
 
 mod advice;
 pub mod format;
+mod question;
 pub(super) mod rows;
 mod terminal;
 

@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use super::{owners, query};
 use crate::answer::{Cell, Rows};
 use crate::cluster::summary;
-use crate::folders::rows::one_for_each_folder;
+use crate::folders::listing::{self, FolderOrder};
 use crate::lookup::labels;
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::rows::replication_factor;
@@ -93,7 +93,8 @@ pub(crate) async fn list(
     request.page(pins, output).await
 }
 
-/// Lists everything that is stored, the oldest first, without the parts of sharded pins.
+/// Lists the folders, the sites and the pins, the oldest pin first, without the parts of sharded
+/// pins.
 pub(crate) async fn list_stored(
     request: &Request<'_>,
     output: &mut Output<'_>,
@@ -108,8 +109,13 @@ pub(crate) async fn list_stored(
         ..query
     };
 
+    let order = if output.is_for_person() && !owners::are_requested(request.flags) {
+        FolderOrder::First
+    } else {
+        FolderOrder::WithPins
+    };
     let files = labels::pins(&request.client, &query);
-    let files = one_for_each_folder(&request.client, files);
+    let files = listing::with_folders(&request.client, files, order).await?;
     owners::list(request, files, output).await?;
 
     let is_empty = !output.has_items() && request.client.omissions().is_empty();

@@ -5,33 +5,33 @@ use args::declare::command;
 use args::exit;
 use args::table::{Argument, Command, Flag};
 use cluster_client as client;
+use cluster_types::byte_text::{from_bytes, printable};
 use cluster_types::go::time::{Duration, Time};
 use cluster_types::text::counted;
 use cluster_types::{
-    Cid, Claim, ContentState, FilePin, FolderHold, Pin, RemovedPin, RestoredPin, cid_begins,
+    Cid, ContentState, FilePin, Pin, RemovedPin, RestoredItem, RestoredPin, TrashItem, cid_begins,
+    spellings,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::file_info::all_names;
 use crate::answer::{Cell, Rows, essence};
+use crate::folders::{report, trash};
 use crate::lookup::names::{MAX_CANDIDATES, ambiguous};
-use crate::lookup::{labels, ownership, spellings};
+use crate::lookup::{labels, ownership};
 use crate::output::format::{Lines, Text, put, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
-
-/// The longest time between the removals of two versions that one `names rm` has caused.
-const MAX_GAP_IN_REMOVAL: Duration = Duration::from_secs(10);
 
 /// Exit code if the peer returned an error for some of the pins that it should forget.
 const NOT_FORGOTTEN: u8 = 2;
 
 /// Exit code if all pins were restored, but the content of some is on no daemon.
-const CONTENT_IS_MISSING: u8 = 4;
+pub(crate) const CONTENT_IS_MISSING: u8 = 4;
 
 /// Exit code if some pins were not restored. It is not 2, because the shell discards buffered
 /// results after that code.
-const NOT_RESTORED: u8 = 5;
+pub(crate) const NOT_RESTORED: u8 = 5;
 
 /// Declares the `removed`, `restore` and `forget` subcommands of `pin`.
 pub(crate) fn pin_subcommands() -> Vec<Command> {
@@ -39,11 +39,11 @@ pub(crate) fn pin_subcommands() -> Vec<Command> {
         command(
             "removed",
             " ",
-            "List the trash: removed and expired pins",
+            "List removed and expired pins, and removed folders",
             "
 Lists the removed and expired pins that the contacted peer remembers, the most recent
 first. Their content is kept while there is room, and the list says if it is gone.
-A token with the scope own lists its own removals.
+A token with the scope own lists its own removals. \"trash ls\" lists files too.
 ",
             vec![
                 Flag::string(
@@ -63,7 +63,8 @@ Adds removed pins to the pinset again, with the options that they had. An expiry
 that has passed is removed. Give CIDs, names of pins or files, or --since. With --since,
 pins that only an upper cluster or the cluster itself needed are not restored.
 
-A restored pin keeps its original date.
+A restored pin keeps its original date. The name of a removed folder brings it back
+with its history, under another name if its own is in use.
 
   pin removed --long --since 1h
   pin restore --since 1h
@@ -136,7 +137,14 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
     let needs_content = output.is_for_person() && !request.flags.bool("force");
     let results = match (since(request)?, request.args.is_empty()) {
         (Some(since), true) => client.restore_pins(since, needs_content),
-        (None, false) => restore_each(client.clone(), cids(request, output).await?, needs_content),
+        (None, false) => {
+            let Removals { pins, folders } = Removals::of(request, output).await?;
+            let restored = trash::restore_items(client, &folders, output).await?;
+            let rows = stream::iter(folders.into_iter().zip(restored));
+            let rows = rows.map(|(folder, result)| Ok(restored_folder(&folder, result)));
+            rows.chain(restore_each(client.clone(), pins, needs_content))
+                .boxed()
+        }
         (Some(_), false) => {
             return Err(Failure::new(
                 "",
@@ -176,6 +184,18 @@ pub(crate) async fn restore(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 }
 
+/// Returns the result for a folder in the form of that for a pin.
+fn restored_folder(folder: &TrashItem, result: RestoredItem) -> RestoredPin {
+    let mut pin = Pin::new(folder.cid);
+    if !result.error.is_empty() {
+        pin.options.name = printable(&folder.path);
+        return RestoredPin::failed(pin, result.error);
+    }
+
+    pin.options.name = printable(&result.path);
+    RestoredPin::new(pin, result.content.unwrap_or(ContentState::Unknown), false)
+}
+
 /// Restores the pins one after another. An error that concerns only one CID becomes the result for
 /// that CID.
 fn restore_each(
@@ -199,19 +219,25 @@ fn restore_each(
 
 /// Runs the `pin forget` command.
 pub(crate) async fn forget(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let cids = cids(request, output).await?;
-    if cids.is_empty() {
+    if request.args.is_empty() {
         return Err(Failure::new(
             "",
             "pin forget needs a CID; \"pin removed\" lists the pins",
         ));
     }
 
+    let Removals { pins, folders } = Removals::of(request, output).await?;
+    for folder in folders {
+        let deleted = request.client.trash_delete(&[folder.id]).await?;
+        report::leftovers(&deleted, output)?;
+        output.print_summary(&format!("{} | Forgotten", folder.cid))?;
+    }
+
     let mut n_failed = 0;
-    for &cid in &cids {
+    for &cid in &pins {
         match request.client.forget_pin(cid).await {
             Ok(()) => output.print_summary(&format!("{cid} | Forgotten"))?,
-            Err(error) if cids.len() == 1 || affects_all(&error) => return Err(error.into()),
+            Err(error) if pins.len() == 1 || affects_all(&error) => return Err(error.into()),
             Err(error) => {
                 n_failed += 1;
                 output.note(&format!("cannot forget {cid}: {}", essence(&error.message)));
@@ -252,92 +278,94 @@ fn since(request: &Request<'_>) -> Result<Option<Duration>, Failure> {
     }
 }
 
-/// Resolves the arguments, which are CIDs, or the names or abbreviated CIDs of removed pins. A
-/// removed folder or site stands for its versions.
-async fn cids(request: &Request<'_>, output: &mut Output<'_>) -> Result<Vec<Cid>, Failure> {
-    let texts: Vec<String> = (0..request.args.len()).map(|n| request.arg(n)).collect();
-    let mut sought: Vec<(&str, Vec<FilePin>)> = texts
-        .iter()
-        .filter(|text| cid(text).is_err())
-        .map(|text| (text.as_str(), Vec::new()))
-        .collect();
-
-    if !sought.is_empty() {
-        let mut listed = request.client.removed_files(None);
-        while let Some(record) = listed.try_next().await? {
-            for (text, found) in &mut sought {
-                let is_new = found.iter().all(|known| known.pin.cid != record.pin.cid);
-                if !is_new || !is_meant(&record, text) {
-                    continue;
-                }
-
-                found.push(labels::of_removed(record.clone()));
-                // An abbreviated CID must stay ambiguous.
-                if !text.contains('…') {
-                    ownership::retain_best(found, text);
-                }
-                found.truncate(MAX_CANDIDATES);
-            }
-        }
-    }
-
-    let mut cids = Vec::new();
-    for text in &texts {
-        let Some((_, found)) = sought.iter().find(|(name, _)| name == text) else {
-            cids.push(cid(text)?);
-            continue;
-        };
-
-        let mut versions = Vec::new();
-        if found.is_empty() {
-            versions = versions_of_removed_name(&request.client, text).await?;
-        }
-        if versions.is_empty() {
-            cids.push(only_match(text, found, output)?);
-        }
-        cids.extend(versions);
-    }
-    Ok(cids)
+/// What the arguments of `pin restore` or `pin forget` stand for.
+#[derive(Default)]
+struct Removals {
+    pins: Vec<Cid>,
+    folders: Vec<TrashItem>,
 }
 
-/// Returns the versions that went with the last removal of a folder or a site, the current one
-/// first, and then its packs. Returns none if the name exists.
-async fn versions_of_removed_name(
-    client: &client::RestClient,
-    text: &str,
-) -> Result<Vec<Cid>, Failure> {
-    let name = text.trim_end_matches('/');
-    let is_own_hold =
-        |claim: &Claim| FolderHold::of(&claim.party).is_some_and(|(folder, _)| folder == name);
-    let mut versions = Vec::new();
-    let mut packs = Vec::new();
-    let mut last_removal: Option<Time> = None;
+impl Removals {
+    /// Resolves the arguments, which are CIDs, abbreviated CIDs, or the names of removed pins or
+    /// folders. If a name fits both, the later removal counts.
+    async fn of(request: &Request<'_>, output: &mut Output<'_>) -> Result<Self, Failure> {
+        let client = &request.client;
+        let mut removals = Self::default();
 
-    let mut listed = client.removed_files(None);
-    while let Some(record) = listed.try_next().await? {
-        if last_removal.is_some_and(|at| record.removed_at.add(MAX_GAP_IN_REMOVAL) < at) {
-            break;
+        let mut sought = Vec::new();
+        for argument in request.args {
+            let text = argument.to_string_lossy().into_owned();
+            if let Ok(cid) = cid(&text) {
+                removals.pins.push(cid);
+                continue;
+            }
+
+            let name = from_bytes(argument.as_encoded_bytes());
+            sought.push(Sought {
+                text,
+                position: removals.pins.len(),
+                folders: trash::folders_named(client, &name).await?,
+                pins: Vec::new(),
+            });
         }
-        if record.pin.version_claims().any(|claim| claim.name == name) {
-            last_removal = Some(record.removed_at);
-            versions.push(record.pin.cid);
-        } else if record.pin.claims().iter().any(is_own_hold) {
-            last_removal = Some(record.removed_at);
-            packs.push(record.pin.cid);
+        if sought.is_empty() {
+            return Ok(removals);
         }
-    }
-    drop(listed);
 
-    if versions.is_empty() {
-        return Ok(versions);
-    }
-    let names = client.published_names().await?;
-    if names.iter().any(|published| published.name == name) {
-        return Ok(Vec::new());
-    }
+        let mut listed = client.removed_files(None);
+        while let Some(record) = listed.try_next().await? {
+            for name in &mut sought {
+                name.consider(&record);
+            }
+        }
 
-    versions.extend(packs);
-    Ok(versions)
+        let mut n_inserted = 0;
+        for name in sought {
+            let latest = name.folders.into_iter().next();
+            if let Some(folder) = latest.filter(|_| name.pins.is_empty()) {
+                if removals.folders.iter().all(|known| known.id != folder.id) {
+                    removals.folders.push(folder);
+                }
+                continue;
+            }
+
+            let cid = only_match(&name.text, &name.pins, output)?;
+            removals.pins.insert(name.position + n_inserted, cid);
+            n_inserted += 1;
+        }
+        Ok(removals)
+    }
+}
+
+/// An argument that is no CID, and what it fits.
+struct Sought {
+    text: String,
+    /// The number of CIDs before it among the arguments.
+    position: usize,
+    /// The latest first.
+    folders: Vec<TrashItem>,
+    pins: Vec<FilePin>,
+}
+
+impl Sought {
+    /// Adds a removed pin if the argument fits it, and no folder of that name was removed later.
+    fn consider(&mut self, record: &RemovedPin) {
+        let cid = record.pin.cid;
+        // The list of removed pins has a row for each removed folder too.
+        let is_covered =
+            |folder: &TrashItem| folder.cid == cid || folder.removed_at > record.removed_at;
+        let is_known = self.pins.iter().any(|known| known.pin.cid == cid);
+        if is_known || self.folders.iter().any(is_covered) || !is_meant(record, &self.text) {
+            return;
+        }
+
+        self.pins.push(labels::of_removed(record.clone()));
+        // An abbreviated CID must stay ambiguous.
+        if !self.text.contains('…') {
+            ownership::retain_best(&mut self.pins, &self.text);
+        }
+        self.pins.truncate(MAX_CANDIDATES);
+    }
 }
 
 /// Returns the CID of the one removed pin that was `found` for `text`, or explains why there is
@@ -408,7 +436,7 @@ impl Totals {
 }
 
 /// Returns the name of a content state, and what it means for the pin.
-fn describe(content: ContentState) -> (&'static str, &'static str) {
+pub(crate) fn describe(content: ContentState) -> (&'static str, &'static str) {
     match content {
         ContentState::Present => ("present", ""),
         ContentState::Missing => (

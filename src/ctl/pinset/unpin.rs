@@ -1,7 +1,5 @@
 //! The `pin rm` command. With `--everyone` it is a takedown, which ends the pins of guests too.
 
-use std::io::IsTerminal as _;
-
 use args::table::Values;
 use cluster_client::RestClient;
 use cluster_types::{Cid, Claim, FilePin, PartyKind, Pin, TrackerStatus, parse_cid};
@@ -162,32 +160,18 @@ pub async fn tokens_question(client: &RestClient, flags: &Values, cid: Cid) -> O
 async fn confirm_tokens(
     request: &Request<'_>,
     path: &str,
-    output: &Output<'_>,
+    output: &mut Output<'_>,
 ) -> Result<(), Failure> {
-    let is_interactive = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     let cid = path
         .strip_prefix("/ipfs/")
         .and_then(|text| parse_cid(text).ok());
-    let Some(cid) = cid.filter(|_| is_interactive && !output.is_shell()) else {
+    let Some(cid) = cid.filter(|_| output.can_ask()) else {
         return Ok(());
     };
     let Some(question) = tokens_question(&request.client, request.flags, cid).await else {
         return Ok(());
     };
-
-    eprint!("{}? [y/N] ", cluster_types::text::one_line(&question));
-    let mut reply = String::new();
-    std::io::stdin()
-        .read_line(&mut reply)
-        .map_err(|cause| Failure::new("reading the reply", cause))?;
-    if matches!(reply.trim().to_lowercase().as_str(), "y" | "yes") {
-        Ok(())
-    } else {
-        Err(Failure::new(
-            "removing the pin",
-            "cancelled; nothing was changed",
-        ))
-    }
+    output.confirm(&question, "removing the pin")
 }
 
 async fn remaining(client: &RestClient, cid: Cid) -> Result<Option<Pin>, Failure> {

@@ -122,6 +122,8 @@ impl Table {
                 let n = width(&view.cell(cell));
                 let shrunk = match cell {
                     Cell::Cid(_) | Cell::Id(_) => n.min(MIN_ID_WIDTH),
+                    // No command takes a part of such an ID.
+                    Cell::Text(_) if self.columns[at] == "id" => n,
                     Cell::Text(_) | Cell::Peers(_) => n.min(MIN_TEXT_WIDTH),
                     _ => n,
                 };

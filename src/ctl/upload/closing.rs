@@ -55,8 +55,9 @@ pub(super) fn explain_failure(error: client::Error) -> Failure {
 /// Gives a lack of space the remedy for a folder, whose history keeps what `rm` removes.
 pub(super) fn explain_failure_in_folder(error: client::Error) -> Failure {
     if error.is(Code::NoSpace) || error.is(Code::Full) {
-        let cause = "no space left for the whole upload. Remove files with \"rm --all-versions\" \
-                     and run \"gc\", or raise the limit with \"up --storage\".";
+        let cause = "no space left for the whole upload. \"du\" shows what takes it. Drop a \
+                     folder's older versions with \"versions --drop-older FOLDER\", run \"trash \
+                     empty\", or raise the limit with \"up --storage\".";
         return Failure::Line(exit::Failure::new("storing", cause).with_code(2));
     }
     Failure::Call(error)

@@ -10,16 +10,19 @@ use std::time::Duration;
 use args::declare::{command, group};
 use args::exit;
 use args::table::{Argument, Command, Flag};
+use cluster_types::byte_text::printable;
 use cluster_types::go::path::from_uri;
 use cluster_types::go::query::Query;
 use cluster_types::go::size;
 use cluster_types::go::time::{self, Time};
-use cluster_types::{AddParams, NameVersion, PublishedName, VersionState, check_published_name};
+use cluster_types::{AddParams, NameVersion, PublishedName, VersionState};
 use tokio::time::{Instant, sleep};
 
 use super::add::{parameters, progress_bar, sources};
 use super::tally::Tally;
 use crate::answer::{Cell, Rows};
+use crate::folders::path::Place;
+use crate::folders::trash;
 use crate::output::format::{Lines, Text, put_line};
 use crate::output::{Failure, Output};
 use crate::request::{Request, cid};
@@ -143,7 +146,10 @@ that was current before, and each further rollback goes one version further back
         "rm",
         "<name> [version]",
         "Remove a name with all its versions, or one version",
-        "\nThe content is unpinned unless another name or party needs it.\n",
+        "
+A whole folder or site stays in the trash for 30 days, and \"trash restore NAME\" brings
+it back. One version is unpinned, unless another name or party needs its content.
+",
         vec![],
     )
     .taking(&[Argument::Published, Argument::Text]);
@@ -430,13 +436,26 @@ pub(crate) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
     for version in &mut removed {
         version.state = VersionState::Releasing;
     }
-    output.list(Some(&removed))
+    output.list(Some(&removed))?;
+
+    if version.is_none() {
+        trash::advise_on_folder(&name, output);
+    }
+    Ok(())
 }
 
+/// Returns the first argument, which is the name of a folder or a site. The peer checks it.
 fn name(request: &Request<'_>) -> Result<String, Failure> {
-    let name = request.arg(0);
-    check_published_name(&name).map_err(|cause| Failure::new("", cause))?;
-    Ok(name)
+    let argument = request.args.first().cloned().unwrap_or_default();
+    match Place::parse(&argument) {
+        Ok(place) if place.is_folder() && !argument.as_encoded_bytes().starts_with(b"/") => {
+            Ok(place.folder().to_owned())
+        }
+        _ => {
+            let cause = format!("{argument:?} is not a valid name; give one without a path");
+            Err(Failure::new("", cause))
+        }
+    }
 }
 
 fn name_and_version(
@@ -542,6 +561,7 @@ impl Text for NameVersion {
             id,
             ..
         } = self;
+        let name = printable(name);
         put_line!(
             out,
             "{name} | Version {version} | {} | {cid} | {published_at} | ID: {id}",
@@ -551,11 +571,11 @@ impl Text for NameVersion {
 
     fn rows(&self, _: bool) -> Option<Rows> {
         let cells = vec![
-            Cell::text(&self.name),
+            Cell::text(printable(&self.name)),
             Cell::number(self.version),
             Cell::text(self.state.as_str()),
             Cell::Cid(self.cid),
-            Cell::time(self.published_at),
+            Cell::local_time(self.published_at),
             Cell::text(&self.id),
         ];
         Some(Rows::one(
@@ -573,6 +593,7 @@ impl Text for PublishedName {
             versions,
             ..
         } = self;
+        let name = printable(name);
         let current = self
             .current
             .as_ref()
@@ -609,7 +630,7 @@ impl Text for PublishedName {
             None => (Cell::Empty, Cell::Empty),
         };
         let cells = vec![
-            Cell::text(&self.name),
+            Cell::text(printable(&self.name)),
             version,
             cid,
             Cell::number(self.versions.len()),

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use args::declare::command;
 use args::table::{Argument, Command, Flag, Values};
 use cluster_client::RestClient;
+use cluster_types::byte_text::{from_bytes, printable};
 use cluster_types::go::size;
 use cluster_types::text::counted;
-use cluster_types::{FolderChange, FolderRequest, MAX_KEEP};
+use cluster_types::{MAX_KEEP, TreeChange, TreeRequest};
 
 use super::add::{parameters, progress_bar, sources};
 use super::closing::explain_failure_in_folder;
 use super::files::Files;
-use crate::folders::{self, path::Place};
+use crate::folders::path::Place;
+use crate::folders::report;
 use crate::output::{Failure, Output};
 use crate::request::Request;
 
@@ -95,14 +97,14 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         .map_err(|cause| Failure::new("", cause))?;
 
     if !flags.is_set("hidden") {
-        decide_on_hidden(&request.client, &target.folder, &mut files).await?;
+        decide_on_hidden(&request.client, target.folder(), &mut files).await?;
     }
     files
         .check_names()
         .map_err(|cause| Failure::new("", cause))?;
 
     let becomes_folder = target.is_new_name(&request.client).await?;
-    let mut wanted = FolderRequest::new(vec![FolderChange::Put {
+    let mut wanted = TreeRequest::new(vec![TreeChange::Put {
         from: part_to_copy(paths, &files, becomes_folder),
         to: target.as_target(paths.len()),
     }]);
@@ -119,7 +121,7 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 
     let changed = request
         .client
-        .send_changes(&target.folder, &wanted, Some((query, Box::new(files))))
+        .change_tree(&wanted, Some((query, Box::new(files))))
         .await;
     if let Some(bar) = bar {
         bar.finish_and_clear();
@@ -131,10 +133,13 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         output.note(&note);
     }
     if flags.bool("quieter") {
-        return output.record(&changed, &changed.version.cid.to_string());
+        for folder in &changed.folders {
+            output.record(folder, &folder.version.cid.to_string())?;
+        }
+        return Ok(());
     }
 
-    folders::report(&changed, output)?;
+    report::changes(&changed, output)?;
     if output.is_for_person() {
         let files = counted(tally.n_files, "file", "files");
         output.inform(&format!("Stored {files} ({}).", size::bytes(tally.n_bytes)));
@@ -162,7 +167,7 @@ async fn decide_on_hidden(
     let reason = if !is_private {
         "this cluster may be public".to_owned()
     } else if client.serves_as_site(folder).await? {
-        format!("{folder} is served as a site")
+        format!("{} is served as a site", printable(folder))
     } else {
         files.include_hidden();
         return Ok(());
@@ -199,7 +204,7 @@ fn part_to_copy(paths: &[OsString], files: &Files, becomes_folder: bool) -> Stri
         ([path], Some((local, name)))
             if local.is_dir() && (becomes_folder || means_entries(path)) =>
         {
-            format!("{}/.", String::from_utf8_lossy(name))
+            format!("{}/.", from_bytes(name))
         }
         _ => String::new(),
     }
