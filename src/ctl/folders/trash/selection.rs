@@ -82,8 +82,8 @@ fn texts_of(item: &TrashItem) -> Vec<(String, Fit)> {
     texts
 }
 
-/// Returns the items that have one of the arguments as their ID, or were at or below it. An argument
-/// that means nothing else may name pins. Without arguments, it returns all items.
+/// Returns the items that have one of the arguments as their ID, or were at or below it. An
+/// argument that means nothing else may name pins. Without arguments, it returns all items.
 pub(super) async fn all(
     mut items: Items<TrashItem>,
     arguments: &[OsString],
