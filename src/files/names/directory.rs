@@ -371,7 +371,7 @@ impl NameDirectory {
         dirty.extend(titles.iter().map(|(_, id)| id.clone()));
 
         let mut found = Vec::new();
-        if n_gaps != n_announced_gaps {
+        if n_gaps > n_announced_gaps {
             dirty.extend(self.all.borrow().keys().cloned());
             found = self.list().await?;
         } else {

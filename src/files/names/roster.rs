@@ -97,6 +97,7 @@ impl Roster {
     }
 
     /// Returns the ID for a new folder.
+    #[expect(clippy::expect_used, reason = "the IDs of a name never end")]
     pub(super) fn free_id(&self, name: &str) -> String {
         let mut ids = ids_for(name);
         ids.find(|id| !self.titles.contains_key(id))
