@@ -2,7 +2,7 @@
 //! also writes them. These rules are for the cluster's log, and `guests` has those for the others.
 //!
 //! - A claim is recorded if it belongs to the users, a token, a secret or a published name, or if
-//!   it holds a pack of a folder that has not expired.
+//!   it holds a pack or a part of the journal of a folder, and has not expired.
 //! - A claim that its token has given up is not recorded, and is taken out of an earlier record.
 //!   Nor is that of a token or a secret which has expired while another client keeps the pin.
 //! - The pin of an upper cluster is recorded if it is removed and has no record yet.
@@ -12,7 +12,7 @@ mod guests;
 mod log;
 
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, FolderHold, PartyKind, RemovedPin, VersionClaim};
+use cluster_types::{Cid, Claim, FolderHold, Party, PartyKind, RemovedPin, VersionClaim};
 use store::{Error, KvRead, KvWrite};
 use wire::{key, pin_pb};
 
@@ -48,7 +48,7 @@ pub(super) fn on_change(
 
     let (given_up, lost): (Vec<Claim>, Vec<Claim>) = had
         .iter()
-        .filter(|claim| !claim.party.is_internal() || holds_pack(claim))
+        .filter(|claim| !claim.party.is_internal() || holds_history(claim))
         .filter(|claim| !has_party_of(&left, claim))
         .cloned()
         .partition(|claim| was_given_up(claim, &had, &left));
@@ -57,7 +57,7 @@ pub(super) fn on_change(
     }
 
     let is_restorable = lost.iter().any(|claim| {
-        claim.party.is_client() || holds_pack(claim) || is_lost_version(key, claim, &left)
+        claim.party.is_client() || holds_history(claim) || is_lost_version(key, claim, &left)
     });
     let is_removed = !lost.is_empty() && left.iter().all(|claim| claim.is_guest);
     let needs_record = is_restorable || is_removed && !Log::Cluster.has(t.as_read(), key)?;
@@ -76,18 +76,19 @@ pub(super) fn on_change(
     Log::Cluster.put(t, key, pin, Time::now())
 }
 
-/// Returns whether a claim keeps a pack, which has the removed and replaced files of a folder.
-pub fn holds_pack(claim: &Claim) -> bool {
+/// Returns whether a claim keeps the removed and replaced files of a folder: a part of its journal,
+/// or a pack.
+pub fn holds_history(claim: &Claim) -> bool {
     matches!(
         FolderHold::of(&claim.party),
-        Some((_, FolderHold::History(_)))
+        Some((_, FolderHold::History(_) | FolderHold::Journal(_)))
     )
 }
 
 /// Returns whether a restore may write a claim again. Of its own claims, the cluster makes all anew
-/// except those on packs.
+/// except those on the history of a folder.
 pub fn can_be_restored(claim: &Claim) -> bool {
-    !claim.party.is_internal() || holds_pack(claim) && !claim.is_expired_at(Time::now())
+    !claim.party.is_internal() || holds_history(claim) && !claim.is_expired_at(Time::now())
 }
 
 /// Returns whether an encoded pin has a claim that its party has given up.
@@ -259,4 +260,27 @@ pub fn forget(t: &mut dyn KvWrite, cid: &Cid) -> Result<(), Error> {
         log.forget(t, cid)?;
     }
     Log::Cluster.forget(t, cid)
+}
+
+/// Takes the claims of some parties out of the record of a CID in one log. The record ends with the
+/// last claim that could be restored.
+pub fn forget_parties(
+    t: &mut dyn KvWrite,
+    log: &Log,
+    cid: &Cid,
+    parties: &[Party],
+) -> Result<(), Error> {
+    let Some(record) = log.get(t.as_read(), cid)? else {
+        return Ok(());
+    };
+
+    let mut claims = record.pin.claims();
+    let is_forgotten = |claim: &Claim| parties.iter().any(|it| it.is_equivalent(&claim.party));
+    claims.retain(|claim| can_be_restored(claim) && !is_forgotten(claim));
+    if claims.is_empty() {
+        return log.forget(t, cid);
+    }
+
+    let rest = pin_pb::encode(&record.pin.with_only(claims));
+    log.put(t, key::of_cid(cid).as_bytes(), &rest, record.removed_at)
 }

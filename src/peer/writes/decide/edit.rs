@@ -1,7 +1,7 @@
 //! Decides what an edit does. It changes the users' claim, or else the claims that take its place.
 
 use cluster_api::{Error, Result};
-use cluster_types::{Claim, Party, Pin, PinEdit, PinOptions, VersionClaim, peers_of};
+use cluster_types::{Claim, Party, Pin, PinEdit, PinOptions, peers_of};
 
 use super::{
     Action, Decision, Facts, check_growth, clear_allocations_if_everywhere, complete_factors,
@@ -112,7 +112,7 @@ fn refuse_text_of_guest(existing: &Pin, claims: &[Claim], edit: &PinEdit) -> Res
 fn prepare_expiry(existing: &Pin, claims: &mut Vec<Claim>) -> Result<()> {
     let is_editable = |claim: &Claim| claim.party.is_client() && !claim.is_guest;
     if !claims.iter().any(is_editable)
-        && let Some(VersionClaim { name, number, .. }) = existing.version_claims().next()
+        && let Some((name, number)) = super::removal::first_version(existing)
     {
         return Err(Error::bad_request(format!(
             "{} is version {number} of the published name {name}, which cannot expire; release \

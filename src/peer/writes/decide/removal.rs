@@ -3,7 +3,7 @@
 use cluster_api::{Error, Result};
 use cluster_types::text::enumerate_first;
 use cluster_types::{
-    Cid, Claim, ClaimSize, FolderHold, Party, PartyKind, Pin, PinMode, VersionClaim,
+    Cid, Claim, ClaimSize, FolderHold, Lineage, Party, PartyKind, Pin, PinMode, VersionClaim,
     larger_factors, later_expiry, peers_of,
 };
 
@@ -80,22 +80,45 @@ pub(super) fn supersede(
 /// Ends all claims but those of published names and of recent links in MFS. A pin that only such
 /// links keep is removed too, because their peer may be lost.
 ///
-/// The claim of a share of a published name stays, unless the pin exists only for such shares.
+/// The claims of a share and of a folder's history stay, unless the pin exists only for the cluster
+/// itself. Only a takedown ends those of a removed folder.
 pub(super) fn remove(claims: &mut Vec<Claim>, guests: Guests, existing: &Pin) -> Result<()> {
     let n_claims = claims.len();
     claims.retain(|claim| {
-        let is_kept_link = claim.party.kind() == PartyKind::MfsLink && !existing.is_internal();
-        let is_version = VersionClaim::of(&claim.party, &existing.cid).is_some()
-            || FolderHold::of(&claim.party).is_some() && existing.has_versions();
-        let is_shared = claim.party.as_share().is_some() && !existing.is_internal();
-        is_kept_link || is_version || is_shared || claim.is_guest && guests == Guests::Spared
+        let party = &claim.party;
+        let is_version = VersionClaim::of(party, &existing.cid).is_some();
+        let is_hold = party.kind() == PartyKind::MfsLink
+            || party.as_share().is_some()
+            || FolderHold::of(party).is_some();
+        let needs_takedown = claim.is_guest || party.as_removed_folder().is_some();
+
+        is_version
+            || is_hold && !existing.is_internal()
+            || needs_takedown && guests == Guests::Spared
     });
     if claims.len() < n_claims {
         return Ok(());
     }
 
     refuse_version(existing)?;
-    refuse_guests(claims, existing)
+    refuse_guests(claims, existing)?;
+    refuse_removed_folder(claims, existing)
+}
+
+/// Refuses an unpin that ends no claim, if a folder in the trash keeps the pin.
+fn refuse_removed_folder(claims: &[Claim], pin: &Pin) -> Result<()> {
+    if claims
+        .iter()
+        .all(|it| it.party.as_removed_folder().is_none())
+    {
+        return Ok(());
+    }
+
+    Err(Error::bad_request(format!(
+        "{cid} belongs to a folder in the trash; delete the folder with `trash empty`, or take \
+         only this pin down with `pin rm --everyone {cid}`",
+        cid = pin.cid
+    )))
 }
 
 /// Refuses an unpin that ends no claim, if guests keep the pin.
@@ -175,9 +198,18 @@ pub(super) fn add_successor(claims: &mut Vec<Claim>, new: Claim) {
     shared.supersedes.extend(new.supersedes);
 }
 
+/// Returns the name and the number of a version that a pin is. The party has only the folder's ID.
+pub(super) fn first_version(pin: &Pin) -> Option<(String, u64)> {
+    pin.claims().iter().find_map(|claim| {
+        let version = VersionClaim::of(&claim.party, &pin.cid)?;
+        let title = Lineage::of(claim).and_then(|lineage| lineage.title);
+        Some((title.map_or(version.name, |it| it.name), version.number))
+    })
+}
+
 /// Refuses an unpin that ends no claim, if a published name keeps the pin.
 fn refuse_version(pin: &Pin) -> Result<()> {
-    let Some(VersionClaim { name, number, .. }) = pin.version_claims().next() else {
+    let Some((name, number)) = first_version(pin) else {
         return Ok(());
     };
     Err(Error::bad_request(format!(
@@ -192,6 +224,28 @@ mod tests {
     use cluster_types::PinOptions;
 
     use super::*;
+
+    #[test]
+    fn unpin_spares_a_journal_and_a_removed_folder() {
+        let journal = FolderHold::Journal(7).party("papers");
+        let removed = FolderHold::Version(5).party("old").in_removed_folder(9);
+        let left_after = |parties: &[&Party], guests| {
+            let claim_of = |party: &&Party| Claim::new(Party::clone(party), PinOptions::default());
+            let mut claims: Vec<Claim> = parties.iter().map(claim_of).collect();
+            let mut pin = Pin::new(wire::crdt_pb::node_cid(b"content"));
+            pin.set_claims(claims.clone());
+
+            remove(&mut claims, guests, &pin)?;
+            Ok::<Vec<Party>, Error>(claims.into_iter().map(|claim| claim.party).collect())
+        };
+
+        let left = left_after(&[&Party::users(), &journal, &removed], Guests::Spared);
+        assert_eq!(left.unwrap(), [journal, removed.clone()]);
+
+        let refusal = left_after(&[&removed], Guests::Spared).unwrap_err();
+        assert!(refusal.message.contains("`trash empty`"), "{refusal}");
+        assert_eq!(left_after(&[&removed], Guests::Ended).unwrap(), []);
+    }
 
     #[test]
     fn token_cannot_replace_one_pin_without_bound() {
