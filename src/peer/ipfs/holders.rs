@@ -164,6 +164,15 @@ impl BlockSource for Holders {
             drop(self.read(cid));
         }
     }
+
+    async fn small_blocks(&self, cids: Vec<Cid>, max_bytes: u64) -> Vec<(Cid, Bytes)> {
+        let order = self.search.order.lock().clone();
+        let daemons = &self.search.daemons;
+        match order.into_iter().find_map(|at| daemons.in_process(at)) {
+            Some(blocks) => blocks.small_blocks(cids, max_bytes).await,
+            None => Vec::new(),
+        }
+    }
 }
 
 struct Search {

@@ -244,6 +244,10 @@ impl Blocks {
 #[async_trait]
 #[outline_futures]
 impl BlockSource for Blocks {
+    async fn small_blocks(&self, cids: Vec<Cid>, max_bytes: u64) -> Vec<(Cid, Bytes)> {
+        self.blocks.small_blocks(cids, max_bytes).await
+    }
+
     async fn block(&self, cid: Cid) -> Result<Bytes, Error> {
         let data = match self.inlined(&cid) {
             Some(data) => data,
