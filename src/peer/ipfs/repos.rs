@@ -1,6 +1,8 @@
 //! Garbage collection and repository sizes of the members' IPFS daemons. Go: `cluster.go`,
 //! `RepoGC`.
 
+mod deletion;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +42,7 @@ pub struct Repos {
     members: Arc<MemberClient>,
     health: Arc<Health>,
     hooks: WeakHooks,
+    quotas: Arc<Quotas>,
     /// Shared with the embedded node, which also starts collections by itself.
     pub gate: Arc<CollectionGate>,
 }
@@ -51,7 +54,7 @@ impl Repos {
         daemons: &Arc<Daemons>,
         health: &Arc<Health>,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Arc::new(Self {
             peer: handles.peer,
             config: Arc::clone(&handles.config),
             consensus: Arc::clone(&handles.consensus),
@@ -60,8 +63,12 @@ impl Repos {
             members: Arc::clone(members),
             health: Arc::clone(health),
             hooks: handles.hooks.clone(),
+            quotas: Arc::clone(&handles.quotas),
             gate: CollectionGate::new(handles, daemons),
-        })
+        });
+
+        this.serve_deletions(&handles.calls);
+        this
     }
 
     /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of
