@@ -298,7 +298,15 @@ impl Operations for Cluster {
 
     async fn empty_trash(&self, local: bool) -> Result<GcReport> {
         self.layer.mfs.flush().await;
-        self.peer.repos.repo_gc_with_sizes(local).await
+        let ended = self.view().end_removed_folders(local).await;
+
+        // The collection is the remedy for a full disk, on which no claim can end.
+        let mut report = self.peer.repos.repo_gc_with_sizes(local).await?;
+        let own = report.peer_map.get_mut(&self.peer.id.to_string());
+        if let (Err(cause), Some(own)) = (ended, own.filter(|own| own.error.is_empty())) {
+            own.error = format!("the removed folders are still in the trash: {cause}");
+        }
+        Ok(report)
     }
 
     fn backup(&self) -> Items<cluster_types::backup::Line> {

@@ -42,7 +42,12 @@ impl Undo {
     pub(crate) async fn look_for_root(&self, pin: &Pin) -> ContentState {
         let is_sharded = pin.pin_type == PinType::Meta;
         let root = pin.reference.filter(|_| is_sharded).unwrap_or(pin.cid);
-        let found = timeout(CONTENT_TIMEOUT, self.daemons.find_content(root, true)).await;
+        self.look_for_block(root).await
+    }
+
+    /// Returns whether some daemon has a block.
+    pub(crate) async fn look_for_block(&self, cid: Cid) -> ContentState {
+        let found = timeout(CONTENT_TIMEOUT, self.daemons.find_content(cid, true)).await;
         found.unwrap_or(ContentState::Unknown)
     }
 

@@ -18,8 +18,8 @@ use cluster_api::{Error, Items, Result};
 use cluster_config as config;
 use cluster_types::go::time::{self, Time};
 use cluster_types::{
-    Cid, Claim, ClaimSize, ContentState, Party, PeerId, Pin, PinMode, PinType, RemovedPin,
-    RestoredPin, VersionClaim,
+    Cid, Claim, ClaimSize, ContentState, Party, PartyKind, PeerId, Pin, PinMode, PinType,
+    RemovedPin, RestoredPin, VersionClaim,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use peer::ipfs::daemons::Daemons;
@@ -30,10 +30,12 @@ use peer::writes::{Change, PinWriter, Request};
 use peer::{Caller, Peer, refuse_follower};
 use placement::Placement;
 use state::consensus::{Consensus, operation};
-use state::removed::{Log, Position, can_be_restored, holds_pack};
+use state::removed::{Log, Position, can_be_restored, holds_history};
 use store::{Kv, KvRead, KvWrite, kv};
 
+pub(crate) use self::forget::Forgotten;
 pub use self::trash::IsStored;
+pub(crate) use self::trash::have_guests_let_expire;
 use self::trim::Class;
 use crate::names::directory::NameDirectory;
 use crate::shares::Shares;
@@ -57,6 +59,8 @@ pub(crate) struct Restorer {
     pub(crate) caller: Caller,
     /// Whether a pin whose content is gone is refused.
     pub(crate) needs_content: bool,
+    /// Whether the versions and the history of folders in a record return too.
+    pub(crate) takes_folders: bool,
 }
 
 /// Restores removed pins.
@@ -183,7 +187,7 @@ impl Undo {
     }
 
     /// Returns the record of a CID with the claims that the pinset lacks, unless there are none.
-    async fn record(&self, log: &Log, cid: Cid) -> Result<Option<RemovedPin>> {
+    pub(crate) async fn record(&self, log: &Log, cid: Cid) -> Result<Option<RemovedPin>> {
         let horizon = self.horizon(log, None);
         let log = log.clone();
         let record = self.read(move |view| log.get(view, &cid)).await?;
@@ -237,6 +241,16 @@ impl Undo {
 
     /// Lists the pins of a log that can be restored, the most recently removed first.
     pub fn list(self: &Arc<Self>, log: Log, since: Option<time::Duration>) -> Items<RemovedPin> {
+        self.list_some(log, since, |_| true)
+    }
+
+    /// Like [`Self::list`], but reads only the records of the wanted CIDs.
+    pub(crate) fn list_some(
+        self: &Arc<Self>,
+        log: Log,
+        since: Option<time::Duration>,
+        is_wanted: impl Fn(&Cid) -> bool + Send + 'static,
+    ) -> Items<RemovedPin> {
         let this = Arc::clone(self);
         let horizon = self.horizon(&log, since);
         let recent = self
@@ -246,8 +260,9 @@ impl Undo {
         let records = recent.try_filter_map(move |position| {
             let this = Arc::clone(&this);
             let log = log.clone();
+            let cid = position.cid().filter(&is_wanted);
             async move {
-                let Some(cid) = position.cid() else {
+                let Some(cid) = cid else {
                     return Ok(None);
                 };
                 let record = this.record(&log, cid).await?;
@@ -264,6 +279,26 @@ impl Undo {
             future::ready(*n_listed <= max_pins)
         });
         limited.boxed()
+    }
+
+    /// Returns the records of the cluster's log that have versions or history of folders, as they
+    /// are stored.
+    pub(crate) async fn records_of_folders(self: &Arc<Self>) -> Result<Vec<RemovedPin>> {
+        let horizon = self.horizon(&Log::Cluster, None);
+        let mut records = Vec::new();
+        let mut pages = self.positions(&Log::Cluster).try_chunks(PAGE_RECORDS);
+        while let Some(page) = pages.try_next().await.map_err(|failure| failure.1)? {
+            let found = self.read(move |view| {
+                let mut found = Vec::new();
+                for cid in page.iter().filter_map(Position::cid) {
+                    found.extend(Log::Cluster.get(view, &cid)?);
+                }
+                found.retain(|it| it.removed_at > horizon && has_part_of_folder(&it.pin));
+                Ok(found)
+            });
+            records.extend(found.await?);
+        }
+        Ok(records)
     }
 
     /// Like [`Self::list`], and says whether the content is still there.
@@ -311,8 +346,7 @@ impl Undo {
         let has_client = |record: &RemovedPin| {
             let claims = record.pin.claims();
             let has_client = claims.iter().any(|claim| claim.party.is_client());
-            let has_pack = claims.iter().any(holds_pack);
-            future::ready(has_client || has_pack || record.pin.has_versions())
+            future::ready(has_client || has_part_of_folder(&record.pin))
         };
 
         let this = Arc::clone(self);
@@ -345,13 +379,7 @@ impl Undo {
         };
 
         let caller = &restorer.caller;
-        // The parts come first, so that a restore which fails on the way can be repeated.
-        let roots = match record.pin.reference {
-            Some(index) if record.pin.pin_type == PinType::Meta => {
-                self.restore_parts(&record.pin, index, caller).await?
-            }
-            _ => vec![cid],
-        };
+        let roots = self.restore_parts(&record.pin, caller).await?;
         let (pin, was_expired) = self.write_back(record.pin.clone(), caller).await?;
         Box::pin(self.shares.on_restored(&record.pin, &caller.notice)).await?;
 
@@ -366,6 +394,14 @@ impl Undo {
         Ok(RestoredPin::new(pin, content, was_expired))
     }
 
+    /// Writes a pin of a record again, which may have other claims by now.
+    pub(crate) async fn put_back(&self, pin: Pin, caller: &Caller) -> Result<()> {
+        let cid = pin.cid;
+        self.restore_parts(&pin, caller).await?;
+        self.write_back(pin, caller).await?;
+        self.writer.reader.get_submitted(&cid).await.map(drop)
+    }
+
     /// Returns the record of a CID, or the reason why it cannot be restored.
     async fn restorable(&self, restorer: &Restorer, cid: Cid) -> Result<RemovedPin> {
         let log = &restorer.log;
@@ -378,6 +414,9 @@ impl Undo {
 
         let mut record = self.record(log, cid).await?;
         record.take_if(|record| is_hidden(&record.pin));
+        if !restorer.takes_folders {
+            record = record.and_then(without_folders);
+        }
         let must_look = |record: &mut RemovedPin| {
             restorer.needs_content || self.ends_with_content(record.removed_at)
         };
@@ -387,9 +426,7 @@ impl Undo {
 
         match record {
             Some(record) if record.content == Some(ContentState::Missing) => {
-                Err(Error::bad_request(format!(
-                    "the content of {cid} is gone, because its space has been freed; add it again"
-                )))
+                Err(content_is_gone(&cid))
             }
             Some(record) => Ok(record),
             None => Err(nothing_to_restore(&cid, is_pinned)),
@@ -427,8 +464,12 @@ impl Undo {
 
     /// Restores the cluster DAG and the shards of a sharded pin, and returns the CIDs of those that
     /// hold its content. If no daemon has the list of the shards, the root gets them back when that
-    /// list returns.
-    async fn restore_parts(&self, meta: &Pin, index: Cid, caller: &Caller) -> Result<Vec<Cid>> {
+    /// list returns. The parts come first, so that a restore which fails on the way can be repeated.
+    async fn restore_parts(&self, meta: &Pin, caller: &Caller) -> Result<Vec<Cid>> {
+        let Some(index) = meta.reference.filter(|_| meta.pin_type == PinType::Meta) else {
+            return Ok(vec![meta.cid]);
+        };
+
         let shards = self
             .writer
             .shards
@@ -484,11 +525,30 @@ impl Undo {
 
 /// Returns whether a removed pin returns only together with another, as a shard does.
 fn is_hidden(pin: &Pin) -> bool {
-    pin.is_internal() && !pin.claims().iter().any(holds_pack)
+    pin.is_internal() && !pin.claims().iter().any(holds_history)
+}
+
+fn has_part_of_folder(pin: &Pin) -> bool {
+    pin.has_versions() || pin.options.has_marks() && pin.claims().iter().any(holds_history)
+}
+
+/// Returns a record without the claims of folders and sites, unless it has no others.
+pub(crate) fn without_folders(mut record: RemovedPin) -> Option<RemovedPin> {
+    if !has_part_of_folder(&record.pin) {
+        return Some(record);
+    }
+
+    let mut claims = record.pin.claims();
+    claims.retain(|claim| !claim.party.is_internal() && claim.party.kind() != PartyKind::Name);
+    if claims.is_empty() {
+        return None;
+    }
+    record.pin = record.pin.with_only(claims);
+    Some(record)
 }
 
 /// Returns the time that lies `age` in the past, but none before 1970.
-fn time_ago(age: time::Duration) -> Time {
+pub(crate) fn time_ago(age: time::Duration) -> Time {
     Time::from_unix_nanos(Time::now().unix_nanos().saturating_sub(age.0).max(0))
 }
 
@@ -498,6 +558,12 @@ fn has_version(claims: &[Claim], cid: &Cid, wanted: &VersionClaim) -> bool {
         .iter()
         .filter_map(|claim| VersionClaim::of(&claim.party, cid))
         .any(|version| version.is_same_version(wanted))
+}
+
+pub(crate) fn content_is_gone(what: &dyn std::fmt::Display) -> Error {
+    Error::bad_request(format!(
+        "the content of {what} is gone, because its space has been freed; add it again"
+    ))
 }
 
 fn nothing_to_restore(cid: &Cid, is_pinned: bool) -> Error {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::{Error, Result};
+use cluster_types::go::time::Time;
 use cluster_types::{Cid, Claim, ClaimSize, PinType, RemovedPin};
 use peer::TrashedDag;
 use peer::quotas::PLACEHOLDER_BYTES;
@@ -54,14 +55,19 @@ impl Undo {
     }
 }
 
+/// Returns whether the claims of a record are all those of guests who have let them expire.
+pub(crate) fn have_guests_let_expire(claims: &[Claim], removed_at: Time) -> bool {
+    let has_let_expire = |claim: &Claim| claim.is_guest && claim.is_expired_at(removed_at);
+    claims.iter().all(has_let_expire)
+}
+
 /// Returns the DAG that the record of a removal keeps in the trash, if any.
 fn trashed_dag(log: &Log, record: &RemovedPin) -> Option<TrashedDag> {
     let pin = &record.pin;
     let removed_at = record.removed_at;
     let claims = pin.claims();
 
-    let has_let_expire = |claim: &Claim| claim.is_guest && claim.is_expired_at(removed_at);
-    let is_of_guest = log.guest().is_some() || claims.iter().all(has_let_expire);
+    let is_of_guest = log.guest().is_some() || have_guests_let_expire(&claims, removed_at);
     let guests_claim = claims.first().filter(|_| is_of_guest);
 
     let root = match pin.pin_type {
