@@ -145,7 +145,7 @@ impl Caller {
     /// Checks that this caller may send a request for `path` that needs the scope `needed`.
     ///
     /// `name` is the published name that the request reads, publishes or rolls back, if it does. It
-    /// is empty for the list of names, which its handler filters.
+    /// is empty if the handler checks the names, as for their list.
     fn authorise(
         &self,
         needed: Scope,
@@ -345,7 +345,7 @@ impl Guard {
     }
 
     /// Returns the name that a request reads, publishes, changes or rolls back, or an empty one if
-    /// it lists the names.
+    /// its handler checks the names.
     fn published_name<'a>(&self, method: &Method, path: &'a [u8]) -> Option<&'a str> {
         if !self.serves_names {
             return None;
@@ -353,6 +353,13 @@ impl Guard {
 
         if let Some(below) = path.strip_prefix(FOLDERS_PREFIX) {
             return changed_folder(method, below);
+        }
+
+        // ctl changes a folder through these. The peer allows on them what it allows below `/names`.
+        if let ("POST", b"/tree/changes") | ("GET", b"/tree/item" | b"/tree/versions") =
+            (method.as_str(), path)
+        {
+            return Some("");
         }
 
         let rest = str::from_utf8(path).ok()?.strip_prefix("/names")?;

@@ -114,6 +114,70 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
 }
 
 #[tokio::test]
+async fn limited_tokens_reach_only_their_part_of_the_tree_and_the_trash() {
+    let daemon = FakeKubo::start_distinct().await.unwrap();
+    let mut peer = protected_peer(&daemon, embed);
+    start(&mut peer).await;
+    let guest = bearer(&peer, "name=anna&scope=own").await;
+    let publisher = bearer(&peer, "name=ci&publish=docs").await;
+
+    for (_, line, _) in all_routes() {
+        let parts = [" /tree", " /trash", " /folders"];
+        if !parts.iter().any(|part| line.contains(part)) {
+            continue;
+        }
+
+        let is_open_to_guest = call(&peer, "rest", &line, &guest).await.status != 403;
+        assert_eq!(is_open_to_guest, line.contains(" /trash"), "{line}");
+
+        let needed_by_ctl = ["POST /tree/changes", "GET /tree/item", "GET /tree/versions"];
+        if !needed_by_ctl.contains(&line.as_str()) {
+            let refusal = call(&peer, "rest", &line, &publisher).await;
+            assert_eq!(refusal.status, 403, "{line}");
+        }
+    }
+
+    for (line, status) in [
+        ("PUT /folders/docs/index.html", 201),
+        ("PUT /folders/other/index.html", 403),
+        ("PUT /folders/docs%2F..%2Fother/index.html", 400),
+        ("GET /folders/docs/index.html", 403),
+        ("GET /tree/item?path=docs/index.html", 200),
+        ("GET /tree/item?path=other", 403),
+        ("GET /tree/versions?path=other/index.html", 403),
+        ("DELETE /folders/docs?recursive=true", 403),
+        ("DELETE /folders/docs/?recursive=true", 403),
+        ("DELETE /folders/docs//?recursive=true", 400),
+        ("DELETE /folders/docs/index.html", 200),
+    ] {
+        let response = call(&peer, "rest", line, &publisher).await;
+        assert_eq!(response.status, status, "{line}: {}", response.text());
+    }
+
+    for (change, status) in [
+        (json!({ "op": "mkdir", "path": "docs/new" }), 200),
+        (json!({ "op": "mkdir", "path": "other/new" }), 403),
+        (
+            json!({ "op": "copy", "from": "other/a", "to": "docs/" }),
+            403,
+        ),
+        (json!({ "op": "move", "from": "docs", "to": "other" }), 403),
+        (
+            json!({ "op": "remove", "path": "docs", "recursive": true }),
+            403,
+        ),
+        (
+            json!({ "op": "remove", "path": "docs/new", "all_versions": true }),
+            403,
+        ),
+    ] {
+        let request = request(&peer, "rest", "POST /tree/changes", &publisher);
+        let response = reply(request.body(json!([change]).to_string())).await;
+        assert_eq!(response.status, status, "{change}: {}", response.text());
+    }
+}
+
+#[tokio::test]
 async fn add_token_always_succeeds_and_leaves_the_claim_of_the_users_alone() {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = protected_peer(&daemon, embed);
