@@ -22,7 +22,6 @@ mod content;
 mod dry_run;
 mod error;
 mod file_info;
-mod folders;
 #[cfg(feature = "in-process")]
 mod local;
 mod methods;

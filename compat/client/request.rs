@@ -504,7 +504,6 @@ fn explain_missing_route(error: Error, target: &str) -> Error {
     let lack = match segments[..] {
         ["content", ..] => "does not serve content",
         ["files", ..] | ["health", "capacity"] => "knows no sizes or file names",
-        ["names", _, "changes" | "history"] => "does not know folders",
         ["names", ..] => "does not know published names",
         ["pins", _, "claims"] => "cannot end single claims",
         ["removed", ..] => "does not remember removed pins",
@@ -513,7 +512,7 @@ fn explain_missing_route(error: Error, target: &str) -> Error {
         }
         ["tokens", ..] => "knows no tokens or links",
         ["trash", ..] => "does not have the trash of files and folders",
-        ["tree", ..] => "does not have the tree of files",
+        ["tree", ..] => "does not know folders",
         _ => return error,
     };
 

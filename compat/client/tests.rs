@@ -400,3 +400,48 @@ async fn token_with_a_pasted_character_is_refused() {
     }
     assert!(client.with_token("abc").is_ok());
 }
+
+#[tokio::test]
+async fn requests_share_a_connection_and_a_read_survives_its_end() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = client(&[listener.local_addr().unwrap()]).await;
+    let serve = async {
+        // The first connection ends without a response to its third request.
+        for responses in [&["1", "2", ""][..], &["3"]] {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            for version in responses {
+                let mut seen = Vec::new();
+                while !seen.ends_with(b"\r\n\r\n") {
+                    assert_ne!(socket.read_buf(&mut seen).await.unwrap(), 0);
+                }
+                if !version.is_empty() {
+                    let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+                    let reply = format!("{head}f\r\n{{\"version\":\"{version}\"}}\r\n0\r\n\r\n");
+                    socket.write_all(reply.as_bytes()).await.unwrap();
+                }
+            }
+        }
+    };
+    let ask = async {
+        for expected in ["1", "2", "3"] {
+            assert_eq!(client.clone().version().await.unwrap().version, expected);
+        }
+    };
+
+    tokio::join!(serve, ask);
+}
+
+#[tokio::test]
+async fn any_name_is_one_segment_of_the_url_or_is_not_sent() {
+    let (client, rehearsal) = client(&[]).await.rehearsing();
+    let latin_1 = cluster_types::byte_text::from_bytes(b"M\xfc?");
+
+    for name in ["", ".", "..", "a/history", "Urlaub 100%", &latin_1] {
+        client.remove_name(name, None).await.unwrap_err();
+    }
+
+    assert_eq!(
+        rehearsal.take(),
+        ["DELETE /names/Urlaub%20100%25", "DELETE /names/M%FC%3F"]
+    );
+}

@@ -5,11 +5,10 @@ use cluster_types::byte_text::query_escape;
 use cluster_types::go::json;
 use cluster_types::go::query::{Query, escape};
 use cluster_types::{
-    ChangedTree, Deletion, FolderMoment, PathVersion, PinOptions, RestoredItem, TrashItem,
-    TreeItem, TreeQuery, TreeRequest,
+    ChangedTree, Deletion, FolderMoment, PathVersion, RestoredItem, TrashItem, TreeItem, TreeQuery,
+    TreeRequest,
 };
 use http::Method;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::request::{Payload, no_document};
@@ -46,8 +45,25 @@ impl RestClient {
         request: &TreeRequest,
         upload: Option<(Query, Box<dyn Upload>)>,
     ) -> Result<ChangedTree> {
-        let (mut query, payload) = changes_request(&request.changes, &request.options, upload);
-        set_expect_and_keep(&mut query, request.expect.as_deref(), request.keep);
+        let changes = json::to_vec(&request.changes);
+        let (mut query, payload) = match upload {
+            Some((mut query, files)) => {
+                query.set("changes", String::from_utf8_lossy(&changes));
+                query.set("escaped-names", "true");
+                (query, Payload::Files(files))
+            }
+            None => (Query::default(), Payload::Document(changes)),
+        };
+
+        for (key, value) in request.options.to_query().iter() {
+            query.set(key, value);
+        }
+        if let Some(expect) = &request.expect {
+            query.set("expect", expect);
+        }
+        if let Some(keep) = request.keep {
+            query.set("keep", keep.to_string());
+        }
         if request.force {
             query.set("force", "true");
         }
@@ -95,42 +111,10 @@ impl RestClient {
 }
 
 /// Returns the query that names a path, with its exact bytes, and a moment.
-pub(super) fn path_query(path: &str, at: Option<FolderMoment>) -> String {
+fn path_query(path: &str, at: Option<FolderMoment>) -> String {
     let path = query_escape(path);
     match at {
         Some(moment) => format!("path={path}&at={}", escape(&moment.to_string())),
         None => format!("path={path}"),
-    }
-}
-
-/// Returns the query and the body of a list of changes. If files take the body, the changes go into
-/// the query.
-pub(super) fn changes_request(
-    changes: &impl Serialize,
-    options: &PinOptions,
-    upload: Option<(Query, Box<dyn Upload>)>,
-) -> (Query, Payload) {
-    let changes = json::to_vec(changes);
-    let (mut query, payload) = match upload {
-        Some((mut query, files)) => {
-            query.set("changes", String::from_utf8_lossy(&changes));
-            query.set("escaped-names", "true");
-            (query, Payload::Files(files))
-        }
-        None => (Query::default(), Payload::Document(changes)),
-    };
-
-    for (key, value) in options.to_query().iter() {
-        query.set(key, value);
-    }
-    (query, payload)
-}
-
-pub(super) fn set_expect_and_keep(query: &mut Query, expect: Option<&str>, keep: Option<u32>) {
-    if let Some(expect) = expect {
-        query.set("expect", expect);
-    }
-    if let Some(keep) = keep {
-        query.set("keep", keep.to_string());
     }
 }
