@@ -9,7 +9,8 @@ info:
   version: 1.1.6
   description: >-
     Pins, peers and uploads of an IPFS cluster. Parameters that a route does not name are ignored, but pin options that
-    cannot be read are refused on every route with a CID or a path. A trailing slash is answered by a redirect.
+    cannot be read are refused on every route with a CID or a path. A trailing slash is answered by a redirect, except
+    below `/folders/`. The routes below `/tree`, `/trash` and `/folders` refuse unknown parameters.
     With `Prefer: omissions`, the response header `X-Cluster-Omissions` names the offline members that were not asked, and
     says if the peer has not received the pinset, may lack the pins of a lost database, or knows no Raft leader.
     With `Prefer: error-codes`, the header `X-Cluster-Failure` of an error response gives its code, such as `pin_not_found`.
@@ -23,6 +24,7 @@ security:
   - bearer: []
 tags:
   - { name: pins }
+  - { name: files }
   - { name: peers }
   - { name: health }
   - { name: tokens }
@@ -993,7 +995,7 @@ paths:
         "500": { $ref: "#/components/responses/Failed" }
   /names/{name}:
     parameters:
-      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+      - { $ref: "#/components/parameters/folder-name" }
     get:
       operationId: publishedName
       tags: [pins]
@@ -1034,7 +1036,7 @@ paths:
     delete:
       operationId: removeName
       tags: [pins]
-      summary: Releases all versions of a name, or one that is not current
+      summary: Moves a folder or site to the trash, or releases one version that is not current
       description: >-
         Needs the scope `write`.
       parameters:
@@ -1048,7 +1050,7 @@ paths:
         "500": { $ref: "#/components/responses/Failed" }
   /names/{name}/rollback:
     parameters:
-      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+      - { $ref: "#/components/parameters/folder-name" }
     post:
       operationId: rollback
       tags: [pins]
@@ -1066,7 +1068,7 @@ paths:
         "500": { $ref: "#/components/responses/Failed" }
   /names/{name}/changes:
     parameters:
-      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+      - { $ref: "#/components/parameters/folder-name" }
     post:
       operationId: changeFolder
       tags: [pins]
@@ -1077,6 +1079,7 @@ paths:
       parameters:
         - { name: to, in: query, description: The target of all uploaded files, schema: { type: string } }
         - { name: changes, in: query, description: "In place of `to`, a JSON array of changes, of which at least one is a `put`", schema: { type: string } }
+        - { $ref: "#/components/parameters/escaped-names" }
         - { name: expect, in: query, description: "The number, the ID or the CID that the latest version must have. With 0, the name must not exist.", schema: { type: string } }
         - { name: keep, in: query, description: "Versions to keep from now on. With 0, and at first, they are kept by age.", schema: { type: integer, minimum: 0, maximum: 100 } }
         - { $ref: "#/components/parameters/replication-min" }
@@ -1086,7 +1089,7 @@ paths:
         required: true
         content:
           application/json:
-            schema: { type: array, minItems: 1, maxItems: 1000, items: { $ref: "#/components/schemas/FolderChange" } }
+            schema: { type: array, minItems: 1, maxItems: 100000, items: { $ref: "#/components/schemas/FolderChange" } }
           multipart/form-data:
             schema: { type: object, properties: { file: { type: string, format: binary } } }
       responses:
@@ -1098,7 +1101,7 @@ paths:
         "500": { $ref: "#/components/responses/Failed" }
   /names/{name}/history:
     parameters:
-      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+      - { $ref: "#/components/parameters/folder-name" }
     get:
       operationId: pathVersions
       tags: [pins]
@@ -1134,9 +1137,9 @@ paths:
       operationId: removedPaths
       tags: [pins]
       summary: Lists the paths that were removed from a folder and can be brought back, the latest first
-      description: To bring one back, send a change `link` with its CID.
+      description: "`/trash` lists them with the IDs that restore them."
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$" } }
+        - { $ref: "#/components/parameters/folder-name" }
       responses:
         "200":
           description: Up to 1,000 paths
@@ -1156,6 +1159,258 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tree:
+    get:
+      operationId: listTree
+      tags: [files]
+      summary: Lists or searches what is below a path. A file lists itself.
+      parameters:
+        - { $ref: "#/components/parameters/tree-path" }
+        - { $ref: "#/components/parameters/at" }
+        - { name: recursive, in: query, description: Whether each directory is followed by what is in it, schema: { type: boolean } }
+        - { name: pattern, in: query, description: "Only names that contain this text, or that match it if it has `*`, `?` or `[`. Case and Unicode form do not count.", schema: { type: string } }
+        - { name: dates, in: query, description: Whether the items get `changed_at`. Folders always do., schema: { type: boolean } }
+      responses:
+        "200":
+          description: One document for each item
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/TreeItem" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tree/item:
+    get:
+      operationId: treeItem
+      tags: [files]
+      summary: Describes what is at a path
+      parameters:
+        - { $ref: "#/components/parameters/tree-path" }
+        - { $ref: "#/components/parameters/at" }
+      responses:
+        "200": { description: The item, content: { application/json: { schema: { $ref: "#/components/schemas/TreeItem" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tree/changes:
+    post:
+      operationId: changeTree
+      tags: [files]
+      summary: Applies changes. Those of one folder make one version, or change nothing.
+      description: >-
+        Needs the scope `write`. A token for a name can make the changes of `/names/{name}/changes`. The body is a list of changes of
+        up to 32 MiB, or files if the request has `to` or `changes`. Files have the import parameters of `/add`. If a move between folders
+        is interrupted, the file is in one place or in both.
+      parameters:
+        - { name: to, in: query, description: The target of all uploaded files, schema: { type: string } }
+        - { name: changes, in: query, description: "In place of `to`, a JSON array of changes, of which at least one is a `put`", schema: { type: string } }
+        - { $ref: "#/components/parameters/escaped-names" }
+        - { name: expect, in: query, description: "The number, the ID or the CID that the latest version of the only changed folder must have. With 0, the folder must not exist.", schema: { type: string } }
+        - { name: keep, in: query, description: "Versions that the target folders keep from now on. With 0, and at first, they are kept by age.", schema: { type: integer, minimum: 0, maximum: 100 } }
+        - { name: force, in: query, description: "Whether a folder may get or lose a name that a host, an IPNS key or a token publishes", schema: { type: boolean } }
+        - { $ref: "#/components/parameters/replication" }
+        - { $ref: "#/components/parameters/replication-min" }
+        - { $ref: "#/components/parameters/replication-max" }
+        - { $ref: "#/components/parameters/user-allocations" }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { type: array, minItems: 1, maxItems: 100000, items: { $ref: "#/components/schemas/TreeChange" } }
+          multipart/form-data:
+            schema: { type: object, properties: { file: { type: string, format: binary } } }
+      responses:
+        "200": { description: What has changed, content: { application/json: { schema: { $ref: "#/components/schemas/ChangedTree" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "412": { $ref: "#/components/responses/PreconditionFailed" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tree/versions:
+    get:
+      operationId: fileVersions
+      tags: [files]
+      summary: Lists the versions of the file at a path, and of those that were removed there, the latest first
+      parameters:
+        - { $ref: "#/components/parameters/tree-path" }
+      responses:
+        "200": { description: The versions, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/PathVersion" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: dropOlderVersions
+      tags: [files]
+      summary: Deletes all versions of a folder but the latest. Its trash and its links stay.
+      description: Needs the scope `write`.
+      parameters:
+        - { name: folder, in: query, required: true, description: The name of the folder, schema: { type: string, minLength: 1 } }
+      responses:
+        "200": { description: What was deleted, content: { application/json: { schema: { $ref: "#/components/schemas/Deletion" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /trash:
+    get:
+      operationId: listTrash
+      tags: [files]
+      summary: Lists what was removed at or below a path, the latest first
+      description: Without a path, it also lists pins. A token with the scope `own` has a trash of its own, which nobody else sees.
+      parameters:
+        - { $ref: "#/components/parameters/tree-path" }
+      responses:
+        "200":
+          description: One document for each item
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/TrashItem" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /trash/restore:
+    post:
+      operationId: restoreFromTrash
+      tags: [files]
+      summary: Restores items, under a free name if theirs is taken
+      description: Needs the scope `write` or `own`. An item that fails has an `error`, and stops no other.
+      requestBody:
+        required: true
+        content: { application/json: { schema: { type: array, maxItems: 100000, description: IDs from `GET /trash`, items: { type: string } } } }
+      responses:
+        "200": { description: "A result for each ID, in order", content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/RestoredItem" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /trash/delete:
+    post:
+      operationId: deleteFromTrash
+      tags: [files]
+      summary: Deletes items for good
+      description: Needs the scope `write` or `own`. The items that fail are named in `errors`.
+      requestBody:
+        required: true
+        content: { application/json: { schema: { type: array, maxItems: 100000, description: IDs from `GET /trash`, items: { type: string } } } }
+      responses:
+        "200": { description: What was deleted, content: { application/json: { schema: { $ref: "#/components/schemas/Deletion" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /folders:
+    get:
+      operationId: listFolders
+      tags: [files]
+      summary: Lists the folders
+      responses:
+        "200":
+          description: One document for each folder
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/TreeItem" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /folders/{path}:
+    parameters:
+      - name: path
+        in: path
+        required: true
+        description: >-
+          The name of a folder and a path in it. Each name is taken literally after percent-decoding. A final slash stands for a directory.
+        schema: { type: string }
+      - { name: If-Match, in: header, description: "`*`, or CIDs in double quotes, of which the path must have one", schema: { type: string } }
+      - { name: If-None-Match, in: header, description: "In a read, the CIDs that the client has. In a write, `*` requires that the path does not exist.", schema: { type: string } }
+    get:
+      operationId: readFile
+      tags: [files]
+      summary: Sends a file as `/content` does, or lists a directory
+      parameters:
+        - { $ref: "#/components/parameters/at" }
+      responses:
+        "200": { $ref: "#/components/responses/FolderContent" }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "206": { $ref: "#/components/responses/FolderContent" }
+        "304": { $ref: "#/components/responses/NotModified" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { description: The content is on a denylist, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "412": { $ref: "#/components/responses/PreconditionFailed" }
+        "416": { description: The range starts after the end of the file, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "500": { $ref: "#/components/responses/Failed" }
+    head:
+      operationId: headFile
+      tags: [files]
+      summary: Returns only the headers of a file or a listing
+      parameters:
+        - { $ref: "#/components/parameters/at" }
+      responses:
+        "200": { $ref: "#/components/responses/FolderContent" }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "206": { $ref: "#/components/responses/FolderContent" }
+        "304": { $ref: "#/components/responses/NotModified" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { description: The content is on a denylist, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "412": { $ref: "#/components/responses/PreconditionFailed" }
+        "416": { description: The range starts after the end of the file, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+        "500": { $ref: "#/components/responses/Failed" }
+    put:
+      operationId: putFile
+      tags: [files]
+      summary: Stores the body as a file, or creates a directory if the path ends with a slash
+      description: >-
+        Needs the scope `write`, or a token for this folder's name. Missing folders and directories are created. A directory at the path
+        of a file is an error.
+      requestBody:
+        required: false
+        content: { application/octet-stream: { schema: { type: string, format: binary } } }
+      responses:
+        "200": { description: The path has existed before, headers: { ETag: { $ref: "#/components/headers/ETag" } }, content: { application/json: { schema: { $ref: "#/components/schemas/StoredPath" } } } }
+        "201": { description: The path is new, headers: { ETag: { $ref: "#/components/headers/ETag" } }, content: { application/json: { schema: { $ref: "#/components/schemas/StoredPath" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "412": { $ref: "#/components/responses/PreconditionFailed" }
+        "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: deleteFile
+      tags: [files]
+      summary: Moves a file, a directory or a folder to the trash
+      description: Needs the scope `write`. A token for this folder's name can remove what is in the folder.
+      parameters:
+        - { name: recursive, in: query, description: Required for a directory or a folder, schema: { type: boolean } }
+      responses:
+        "200": { description: What has changed, content: { application/json: { schema: { $ref: "#/components/schemas/ChangedTree" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "412": { $ref: "#/components/responses/PreconditionFailed" }
         "500": { $ref: "#/components/responses/Failed" }
   /tokens:
     get:
@@ -1605,6 +1860,9 @@ components:
     StreamError:
       description: A trailer. What failed after the head was sent; empty if nothing did
       schema: { type: string }
+    ETag:
+      description: The CID of the file or directory, in double quotes
+      schema: { type: string }
     NextCursor:
       description: The cursor of the next page; absent on the last one
       schema: { type: string }
@@ -1618,6 +1876,16 @@ components:
       name: spare-guests
       in: query
       description: Asks for the default, which a peer of release 0.4.0 applies only with this parameter.
+      schema: { type: boolean }
+    folder-name: { name: name, in: path, required: true, description: The name of a folder or site, schema: { type: string, minLength: 1 }, example: papers }
+    tree-path: { name: path, in: query, description: "A path that starts with the name of a folder, and may have any bytes. By default the top.", schema: { type: string } }
+    at: { name: at, in: query, description: "The moment to read: a version number, an age (`2d`), a date or a time. Without a zone it is in UTC.", schema: { type: string } }
+    escaped-names:
+      name: escaped-names
+      in: query
+      description: >-
+        Whether the file names in the form are escaped like the values of a query, as for `/add`. By default they are literal, except
+        that `%22`, `%0A` and `%0D` stand for a double quote and the line breaks, as curl and browsers write them.
       schema: { type: boolean }
     hash: { name: hash, in: path, required: true, description: A CID, schema: { type: string, minLength: 1 }, example: bafkqabdsnuqgc }
     peer: { name: peer, in: path, required: true, description: A peer id, schema: { type: string, minLength: 1 }, example: 12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt }
@@ -1671,6 +1939,15 @@ components:
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Forbidden: { description: "The scope of the token, the origin, the host or the local user is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     NotFound: { description: There is no such thing, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+    NotModified: { description: "`If-None-Match` names the current content" }
+    PreconditionFailed: { description: "The path does not have the required content, so nothing was changed", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+    FolderContent:
+      description: The bytes of a file, or one item of a directory on each line
+      headers: { ETag: { $ref: "#/components/headers/ETag" }, X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+      x-newline-separated: true
+      content:
+        application/json: { schema: { $ref: "#/components/schemas/TreeItem" } }
+        application/octet-stream: { schema: { type: string, format: binary } }
     Content:
       description: The bytes of a file, an archive or a block; or one entry a line
       x-newline-separated: true
@@ -2224,13 +2501,95 @@ components:
         - { $ref: "#/components/schemas/NameVersion" }
         - type: object
           properties:
-            ended_links: { type: array, description: The links that a removal has ended, items: { type: string } }
+            ended_links: { type: array, description: "The links that a removal, or a move out of the folder, has ended", items: { type: string } }
             remaining_links: { type: array, description: The links to enclosing directories that still show something removed, items: { type: string } }
+    TreePath:
+      type: string
+      description: >-
+        The name of a folder and a path in it. A byte that is not UTF-8 is written as the character U+10FF00 plus that byte.
+    TreeItem:
+      allOf:
+        - { $ref: "#/components/schemas/ContentEntry" }
+        - type: object
+          required: [path, source, version, may]
+          properties:
+            path: { $ref: "#/components/schemas/TreePath" }
+            source: { type: string, description: "A CID and a percent-encoded path, at which `/content` has it" }
+            version: { type: integer, description: The version of the folder that has the item }
+            changed_at: { $ref: "#/components/schemas/Time" }
+            may: { type: array, description: "What the caller may do with it, besides reading it", items: { type: string, enum: [write, remove, delete] } }
+            includes_until:
+              description: Present if the directory was rebuilt from the history of release 0.4.0. It may also have the files that were added until this time.
+              allOf: [{ $ref: "#/components/schemas/Time" }]
+    TreeChange:
+      type: object
+      description: >-
+        Paths are written as a `TreePath`. If `to` ends with a slash or is a directory, the source goes into it. Otherwise it gets that
+        name. A source that ends with `/.` stands for the entries of a directory. Missing folders and directories are created.
+      required: [op]
+      properties:
+        op: { type: string, enum: [put, mkdir, move, copy, link, move_pin, remove, require] }
+        from: { type: string, description: "The source of `move` and `copy`. For `put`, a path in the upload, by default all of it." }
+        to: { type: string, description: "The target of `put`, `move`, `copy`, `link` and `move_pin`" }
+        at: { type: string, description: "For `copy`, the moment of the source, as in the parameter `at`" }
+        replace: { type: boolean, description: "For `move` and `move_pin`, whether a file may be replaced. It goes to the trash." }
+        cid: { type: string, description: "The content that `link` copies, or the pin that `move_pin` takes into a folder" }
+        name: { type: string, description: "For `link`, the name inside a directory, or `.` for its entries. For `move_pin`, the one name of the pin that is moved." }
+        path: { type: string, description: "What `mkdir` creates, `remove` removes, or `require` checks" }
+        may_exist: { type: boolean, description: "For `mkdir`, whether the directory may exist already" }
+        recursive: { type: boolean, description: "For `remove`, whether the path may be a folder, or a directory with entries" }
+        all_versions: { type: boolean, description: "For `remove`, whether the path is deleted for good, with all its versions" }
+        cids: { type: array, description: "For `require`, the CIDs that the path may have, or `*` for any. Without one, it must not exist.", items: { type: string } }
+    ChangedTree:
+      type: object
+      required: [folders, removed, replaced, ended_links]
+      properties:
+        folders: { type: array, description: The new version of each changed folder that still exists, items: { $ref: "#/components/schemas/ChangedFolder" } }
+        removed: { type: array, description: The IDs in the trash of what was removed, items: { type: string } }
+        replaced: { type: array, description: The IDs in the trash of the files that moves have replaced, items: { type: string } }
+        ended_links: { type: array, description: The links that have ended with a removed folder, items: { type: string } }
+        deletion: { $ref: "#/components/schemas/Deletion" }
+    StoredPath:
+      allOf:
+        - { $ref: "#/components/schemas/ChangedTree" }
+        - type: object
+          required: [path]
+          properties:
+            path: { $ref: "#/components/schemas/TreePath" }
+            cid: { type: string, description: The CID of the file that this request has stored. Absent for a directory. }
+    TrashItem:
+      type: object
+      required: [id, kind, path, cid, removed_at]
+      properties:
+        id: { type: string, description: Stands for this removal and no other }
+        kind: { type: string, enum: [file, directory, folder, pin] }
+        path: { type: string, description: "The `TreePath` that it had, or the name of a pin" }
+        cid: { type: string, description: Its last content }
+        size: { type: integer, description: "The length of a file, or the size of all blocks of anything else. Absent if it is unknown." }
+        removed_at: { $ref: "#/components/schemas/Time" }
+    RestoredItem:
+      type: object
+      required: [id, path]
+      properties:
+        id: { type: string }
+        path: { type: string, description: "The `TreePath` that it has now, or the name of a pin" }
+        content: { $ref: "#/components/schemas/ContentState" }
+        error: { type: string, description: Why it was not restored. Absent if it was. }
+    Deletion:
+      type: object
+      required: [n_deleted, ended_links, still_needed_by, unreached, errors]
+      properties:
+        n_deleted: { type: integer, description: The number of items or versions that were deleted }
+        ended_links: { type: array, items: { type: string } }
+        still_needed_by: { type: array, description: What else has some of the content. Those blocks stay., items: { type: string } }
+        unreached: { type: array, description: "The members that may still have the blocks, each with the reason", items: { type: string } }
+        errors: { type: array, description: Why some items were not deleted, items: { type: string } }
     PathVersion:
       type: object
       required: [version, time, state, cid, kind, size, source]
       properties:
         version: { type: integer, description: A version of the folder that has had this content }
+        moved_from: { type: string, description: "The path from the top that the file had in that version, if it has moved since" }
         time: { $ref: "#/components/schemas/Time" }
         state: { type: string, enum: [current, replaced, removed] }
         cid: { type: string }
@@ -2238,13 +2597,14 @@ components:
         size: { type: integer }
         source: { type: string, description: "A CID and a percent-encoded path, at which `/content` has it" }
         includes_until:
-          description: Present for a directory that was rebuilt. It may also have the files that were added until this time.
+          description: Present for a directory that was rebuilt from the history of release 0.4.0. It may also have the files that were added until this time.
           allOf: [{ $ref: "#/components/schemas/Time" }]
     PublishedName:
       type: object
       required: [name, keep, current, versions]
       properties:
         name: { type: string }
+        folder_id: { type: string, description: "The ID under which the versions are stored. Absent if that is the name." }
         keep: { type: integer }
         current: { nullable: true, allOf: [{ $ref: "#/components/schemas/NameVersion" }] }
         latest: { description: "For a folder, the version with the latest changes. It may not be current yet.", allOf: [{ $ref: "#/components/schemas/NameVersion" }] }

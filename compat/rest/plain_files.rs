@@ -20,7 +20,7 @@ use http::StatusCode;
 use serde::Serialize;
 
 use self::body::RawFile;
-use self::target::Target;
+use self::target::{Target, may_be_directory};
 use super::content::{self, set_etag};
 use super::error::{Failure, document};
 use super::path_query::{self, moment_in};
@@ -58,7 +58,7 @@ async fn read(call: Call) -> Answer {
     let is_cached = preconditions::is_cached(call.request.headers(), &target, entry.cid)?;
     let mut response = if is_cached {
         respond::empty(StatusCode::NOT_MODIFIED)
-    } else if entry.kind == FileKind::Directory {
+    } else if may_be_directory(entry.kind) {
         list(&*tree, &target.path, moment).await?
     } else {
         let source = parse_content_path(&source).map_err(Error::internal)?;
@@ -140,13 +140,15 @@ pub(super) async fn delete(call: Call) -> Answer {
     let mut steps = preconditions::requirements(call.request.headers(), &target)?;
 
     let tree = call.tree()?;
-    if let Some(kind) = kind_at(&*tree, &target).await? {
+    let kind = kind_at(&*tree, &target).await?;
+    if let Some(kind) = kind {
         target.check_kind(kind)?;
-        if kind == FileKind::Directory && !recursive {
-            return Err(Failure::bad_request(format!(
-                "{target} is a directory; add recursive=true to remove it with all that it has"
-            )));
-        }
+    }
+    if !recursive && (target.is_folder() || kind == Some(FileKind::Directory)) {
+        return Err(Failure::bad_request(format!(
+            "a directory or a folder is removed with all that it has, so {target} needs \
+             recursive=true"
+        )));
     }
 
     steps.push(TreeChange::Remove {

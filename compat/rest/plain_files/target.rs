@@ -50,6 +50,10 @@ impl Target {
         self.path.is_empty()
     }
 
+    pub(super) fn is_folder(&self) -> bool {
+        !self.path.contains('/')
+    }
+
     pub(super) fn refuse_top(&self) -> Result<(), Failure> {
         if self.is_top() {
             let message = "the URL names no folder; use /folders/NAME/PATH";
@@ -75,11 +79,16 @@ impl Target {
 
     /// Fails if the URL stands for a directory, and something else is there.
     pub(super) fn check_kind(&self, kind: FileKind) -> Result<(), Failure> {
-        if self.has_slash && kind != FileKind::Directory {
+        if self.has_slash && !may_be_directory(kind) {
             return Err(Error::absent(format!("{self} is not a directory")).into());
         }
         Ok(())
     }
+}
+
+/// A folder whose content cannot be read has an unknown kind.
+pub(super) const fn may_be_directory(kind: FileKind) -> bool {
+    matches!(kind, FileKind::Directory | FileKind::Unknown)
 }
 
 /// Writes the path in quotes.

@@ -11,6 +11,7 @@ mod proxy;
 mod query;
 mod replay;
 mod rest;
+mod tree;
 mod types;
 
 /// Makes room for a test with many connections. A login shell usually allows 1,024 open files.

@@ -132,7 +132,7 @@ fn references_resolve_and_operations_are_complete() {
                 let is_empty = response["content"].is_null();
                 assert_eq!(
                     is_empty,
-                    status == "204"
+                    matches!(status.as_str(), "204" | "304")
                         || (path.contains("requestID") && status == "202" && method == "delete"),
                     "{what} {status}"
                 );

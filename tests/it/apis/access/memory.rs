@@ -36,8 +36,9 @@ const SHORT_FORM: [(&str, &str, &str); 4] = [
 ];
 
 /// One route for each place that collects a body. The node gets what the proxy passes on.
-const COLLECTING: [(&str, &str); 8] = [
+const COLLECTING: [(&str, &str); 9] = [
     ("rest", "POST /names/nothing/changes"),
+    ("rest", "POST /trash/restore"),
     ("rest", "POST /restore"),
     ("pinsvc", "POST /pins"),
     ("proxy", "POST /api/v0/pin/add"),
@@ -134,6 +135,12 @@ fn costly_forms(socket: &str, method: &str, pattern: &str, file: &str) -> Vec<Fo
     match (socket, method, pattern.trim_start_matches("/api/v0")) {
         (_, "POST", "/add" | "/names/{name}") => uploads(&plain),
         (_, "POST", "/names/{name}/changes") => uploads(&plain.with_query("to=/")),
+        (_, "POST", "/tree/changes") => uploads(&plain.with_query("to=nothing/")),
+        (_, "PUT", "/folders/{path:(?s).*}") => vec![Form {
+            line: "PUT /folders/nothing/film".to_owned(),
+            body: vec![7; 12 << 20],
+            ..plain
+        }],
         ("rest", "GET", "/pins" | "/files") => vec![cids(0), cids(N_LARGE_PINS), page(), plain],
         ("rest", "GET", "/replicas") => vec![cids(0), cids(N_LARGE_PINS)],
         ("rest", "GET", "/allocations") => vec![page(), plain],
