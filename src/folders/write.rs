@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cluster_types::{
-    Cid, FolderHold, Lineage, MAX_KEEP, PeerId, Title, VersionClaim, VersionVector, excerpt,
-    parse_cid,
+    Cid, DEFAULT_KEEP, FolderHold, Lineage, MAX_KEEP, PeerId, Title, VersionClaim, VersionVector,
+    excerpt, parse_cid,
 };
 use ipld::edit::{Entries, Item};
 use serde::{Deserialize, Serialize};
@@ -145,6 +145,7 @@ impl Job<'_> {
         let base = self.base(&mut folder).await?.version;
         let mut new = self.begin(base.as_ref(), &folder).await?;
 
+        let keep_before = new.lineage.keep;
         let mut outcomes = Vec::new();
         for request in requests {
             if let Some(version) = version_with(&folder, request) {
@@ -168,7 +169,7 @@ impl Job<'_> {
         let is_same = |base: &&Version| {
             base.cid == new.root.cid
                 && base.placement == new.placement
-                && base.keep() == new.lineage.keep
+                && keep_before == new.lineage.keep
                 && folder.title() == new.lineage.title.as_ref()
                 && new.events.is_empty()
         };
@@ -209,7 +210,14 @@ impl Job<'_> {
     async fn begin(&self, base: Option<&Version>, folder: &Folder) -> Result<NewVersion> {
         if let Some(base) = base {
             let root = self.root_of(base).await?;
-            return Ok(NewVersion::after(folder, base, root, base.seen.clone()));
+            let mut new = NewVersion::after(folder, base, root, base.seen.clone());
+
+            // A site keeps a few versions by default, but a folder keeps its history.
+            let is_site = !folder.versions.iter().any(Version::is_change);
+            new.lineage
+                .keep
+                .take_if(|keep| is_site && *keep == DEFAULT_KEEP);
+            return Ok(new);
         }
 
         // The holds of a removed folder with this ID must not be merged into the new one.

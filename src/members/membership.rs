@@ -56,6 +56,7 @@ pub struct Ping {
     snapshots: bool,
     folders: bool,
     journals: bool,
+    bound_names: Vec<String>,
 }
 
 impl Ping {
@@ -81,6 +82,11 @@ impl Ping {
     /// Returns whether the peer knows the journals of folders, which release 0.4.0 does not.
     pub const fn has_journals(&self) -> bool {
         self.journals
+    }
+
+    /// Returns whether the peer's configuration may publish or replace a folder with this name.
+    pub fn binds(&self, name: &str) -> bool {
+        self.bound_names.iter().any(|bound| bound == name)
     }
 
     pub const fn is_follower(&self) -> bool {
@@ -146,6 +152,8 @@ pub struct Membership {
     releases: Mutex<releases::Findings>,
     /// The members that the log calls offline.
     logged_offline: Mutex<BTreeSet<PeerId>>,
+    /// The names of this peer's hosts, IPNS keys and followed sources.
+    bound_names: Mutex<BTreeSet<String>>,
     registry: MemberRegistry,
     bars: Option<Arc<Bars>>,
     pub databases: LostDatabases,
@@ -184,6 +192,7 @@ impl Membership {
             monitor: args.monitor,
             events: args.events,
             logged_offline: Mutex::default(),
+            bound_names: Mutex::default(),
             bootstrap: bootstrap.filter_map(multiaddr_peer).collect(),
             has_unnamed: ids.contains(&None),
             named: ids.into_iter().flatten().filter(|id| *id != peer).collect(),
@@ -375,6 +384,16 @@ impl Membership {
     /// Returns what a peer has announced in its last ping.
     pub fn last_ping(&self, peer: &PeerId) -> Option<Ping> {
         serde_json::from_str(&self.monitor.latest_of(PING, peer)?.value).ok()
+    }
+
+    /// Sets the published names that this peer's configuration refers to.
+    pub fn bind_names(&self, names: BTreeSet<String>) {
+        *self.bound_names.lock() = names;
+    }
+
+    /// Returns those names for a ping.
+    pub fn bound_names(&self) -> Vec<String> {
+        self.bound_names.lock().iter().cloned().collect()
     }
 
     /// Feeds the latest pings to the failure detector. Commands that choose among the members call

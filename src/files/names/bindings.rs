@@ -8,15 +8,18 @@ use cluster_config as config;
 use cluster_types::go::time::Time;
 use peer::Peer;
 use peer::tokens::Tokens;
+use placement::Placement;
 
 use super::followed::FollowedNames;
 
-/// The tokens are those of the cluster. All else is from this peer's configuration.
+/// The tokens are those of the cluster. All else is from this peer's configuration, or from the pings
+/// of the others.
 pub(crate) struct Bindings {
     /// The names of hosts and keys, each with what is bound to it. Set once during startup.
     configured: OnceLock<BTreeMap<String, String>>,
     followed: Arc<FollowedNames>,
     tokens: Arc<OnceLock<Tokens>>,
+    placement: Placement,
 }
 
 impl Bindings {
@@ -25,6 +28,7 @@ impl Bindings {
             configured: OnceLock::new(),
             followed: Arc::clone(followed),
             tokens: Arc::clone(&peer.tokens),
+            placement: peer.placement.clone(),
         }
     }
 
@@ -36,6 +40,9 @@ impl Bindings {
         for (host, name) in &config.hosts {
             configured.insert(name.clone(), format!("the host {host}"));
         }
+
+        let names = configured.keys().chain(config.follow.keys()).cloned();
+        self.placement.membership().bind_names(names.collect());
         let _ = self.configured.set(configured);
     }
 
@@ -46,6 +53,17 @@ impl Bindings {
         }
         if let Some(source) = self.followed.source_of(name) {
             return Some(format!("the followed source {source}"));
+        }
+
+        let membership = self.placement.membership();
+        for member in membership.listed() {
+            if membership
+                .last_ping(&member)
+                .is_some_and(|ping| ping.binds(name))
+            {
+                let member = membership.label_of(&member);
+                return Some(format!("a host, a key or a followed source of {member}"));
+            }
         }
 
         let now = Time::now();

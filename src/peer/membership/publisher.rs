@@ -147,6 +147,7 @@ impl MetricPublisher {
             snapshots: self.takes_snapshots,
             folders: !self.config.follower_mode,
             journals: true,
+            bound_names: self.placement.membership().bound_names(),
             storage_failed_ms: self
                 .tracker
                 .storage_fault()
@@ -335,6 +336,8 @@ struct PingValue<'a> {
     folders: bool,
     /// Whether the peer knows the journals of folders. Release 0.4.0 lacks this key.
     journals: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    bound_names: Vec<String>,
     /// How long ago the peer's disks were last known to work, while one of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     storage_failed_ms: Option<u64>,
