@@ -14,6 +14,7 @@ pub mod kubo;
 mod members;
 mod peer;
 mod ports;
+pub mod tree;
 
 pub use cluster_compat::testing::wait::{eventually, eventually_within};
 pub use test_recipes as recipes;

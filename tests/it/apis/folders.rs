@@ -13,7 +13,7 @@ use super::publish::{assert_refused, ctl, run};
 use crate::node::cluster::{call_node, connect_node, start_with};
 
 /// Starts a peer with an embedded node.
-async fn start_peer() -> Peer {
+pub(super) async fn start_peer() -> Peer {
     let daemon = FakeKubo::start_distinct().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] = json!({
@@ -117,7 +117,7 @@ async fn bad_input_changes_nothing() {
         ("cp papers/dir papers/copy", "cp -r"),
         ("mkdir papers/dir", "exists already"),
         ("rm papers/dir", "rm -r"),
-        ("rm -r papers", "names rm"),
+        ("rm papers", "rm -r papers"),
         ("pin rm papers/file", "papers/file"),
         ("cat --at soon papers/file", "soon"),
         (&overlong, "the limit is 255"),
@@ -127,7 +127,7 @@ async fn bad_input_changes_nothing() {
 
     let mkdir = json!({"op": "mkdir", "path": "d", "may_exist": true});
     let request = peer.client("rest").post("http://peer/names/papers/changes");
-    let too_many = json!(vec![mkdir; 1001]).to_string();
+    let too_many = json!(vec![mkdir; 100_001]).to_string();
     let reply = request.body(too_many).send().await.unwrap();
     assert_eq!(reply.status(), 400);
 
@@ -265,7 +265,7 @@ async fn restored_folder_has_the_files_of_its_thinned_versions() {
     assert_eq!(run(&peer, "cat --at 3 papers/secret.txt"), "secret.txt");
 
     run(&peer, "rm --all-versions papers/secret.txt");
-    assert!(!run(&peer, "pin removed").contains("papers@history"));
+    assert_eq!(run(&peer, "pin removed"), "");
     run(&peer, "names rm papers");
     run(&peer, "pin restore --since 1h");
     run(&peer, "gc");

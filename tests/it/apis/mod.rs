@@ -20,3 +20,4 @@ mod reverse_proxy;
 mod smoke;
 mod status_diff;
 mod trash;
+mod tree;

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 
 use self::consensus::Roster;
 pub(crate) use self::daemon::{
-    Blocks, ConnectionFault, Content, DiskFault, Ipfs, NO_SPACE, Repo, Shape,
+    Blocks, ConnectionFault, Content, DiskFault, Ipfs, NO_SPACE, RealBlocks, Repo, Shape,
 };
 pub(crate) use self::disk::Disk;
 pub(crate) use self::log::has_warned;
@@ -80,6 +80,7 @@ fn address_of(peer: &PeerId) -> Multiaddr {
 pub(crate) struct Sim {
     pub(crate) ids: Vec<PeerId>,
     pub(crate) ipfs: Ipfs,
+    real_blocks: Option<RealBlocks>,
     machines: Vec<Machine>,
     switch: Arc<Switch>,
 }
@@ -120,6 +121,7 @@ impl Sim {
         let switch = Switch::new(Tasks::new());
         Self {
             ipfs: Ipfs::new(n_machines),
+            real_blocks: None,
             machines,
             switch,
             ids,
@@ -202,7 +204,18 @@ impl Sim {
         }
     }
 
+    /// Makes the daemons store real blocks, which [`Sim::ipfs`] does not show. Call it before any
+    /// peer starts.
+    pub(crate) fn use_real_blocks(&mut self) -> RealBlocks {
+        let blocks = RealBlocks::new(self.ids.len());
+        self.real_blocks.insert(blocks).clone()
+    }
+
     fn daemon_api(&self, at: usize) -> Arc<dyn kubo::InProcessDaemon> {
+        if let Some(blocks) = &self.real_blocks {
+            return blocks.api(at, self.ipfs.api(at));
+        }
+
         let Some((lower, kind)) = self.machines[at].lower else {
             return self.ipfs.api(self.daemon_of(at));
         };

@@ -588,7 +588,7 @@ impl RpcStream for Stream {
 
 /// Renames the keys that 0.4.0 has added to the ping. The length of the metric stays the same.
 fn hide_new_keys(metric: &mut [u8]) {
-    for key in [&b"\"folders\""[..], b"\"snapshots\""] {
+    for key in [&b"\"folders\""[..], b"\"snapshots\"", b"\"journals\""] {
         if let Some(at) = metric.windows(key.len()).position(|bytes| bytes == key) {
             metric[at + 1] = b'_';
         }

@@ -13,6 +13,7 @@ mod seeds;
 mod stacks;
 mod stored;
 mod swarm;
+mod tree;
 mod upkeep;
 
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use cluster_compat::testing::chance::histories;
 use parking_lot::Mutex;
 
-/// Like [`histories`], but a failure does not stop the run. `run` returns one line for each
-/// violation.
+/// Like [`histories`], but a failure does not stop the run. `run` describes each violation,
+/// with a summary in the first line.
 pub(super) fn run_all(name: &str, n: u64, run: impl Fn(u64) -> Vec<String> + Sync) {
     let failures = Mutex::new(BTreeMap::new());
     histories(name, n, |seed| {
@@ -22,7 +22,8 @@ pub(super) fn run_all(name: &str, n: u64, run: impl Fn(u64) -> Vec<String> + Syn
             println!("seed {seed}: {violation}");
         }
         if let Some(first) = violations.into_iter().next() {
-            failures.lock().insert(seed, first);
+            let first_line = first.lines().next().unwrap_or_default();
+            failures.lock().insert(seed, first_line.to_owned());
         }
     });
 

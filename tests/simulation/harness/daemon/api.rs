@@ -62,16 +62,16 @@ impl fmt::Debug for Api {
 }
 
 /// A parsed request.
-struct Command<'a> {
-    name: &'a str,
+pub(super) struct Command<'a> {
+    pub(super) name: &'a str,
     query: &'a str,
-    args: Vec<&'a str>,
+    pub(super) args: Vec<&'a str>,
     /// The first argument, as the text of a CID.
     dag: &'a str,
 }
 
 impl<'a> Command<'a> {
-    fn parse(text: &'a str) -> Self {
+    pub(super) fn parse(text: &'a str) -> Self {
         let (name, query) = text.split_once('?').unwrap_or((text, ""));
         let args: Vec<&str> = query
             .split('&')
@@ -89,11 +89,11 @@ impl<'a> Command<'a> {
         }
     }
 
-    fn has(&self, option: &str) -> bool {
+    pub(super) fn has(&self, option: &str) -> bool {
         self.query.split('&').any(|part| part == option)
     }
 
-    fn is_offline(&self) -> bool {
+    pub(super) fn is_offline(&self) -> bool {
         self.has("offline=true")
     }
 }

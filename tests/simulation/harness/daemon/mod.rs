@@ -8,6 +8,7 @@ mod blocks;
 mod checks;
 mod hardware;
 mod links;
+mod real_blocks;
 mod single_blocks;
 mod sources;
 mod walk;
@@ -29,6 +30,7 @@ pub(super) use self::api::{Response, body, error};
 pub(crate) use self::blocks::{Blocks, Content, Shape};
 pub(crate) use self::hardware::DiskFault;
 pub(crate) use self::links::ConnectionFault;
+pub(crate) use self::real_blocks::RealBlocks;
 use self::single_blocks::BlockName;
 use super::peer_id;
 
