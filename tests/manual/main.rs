@@ -257,6 +257,7 @@ tested_pages! {
     files: "docs/how-to/files.md",
     follow: "docs/how-to/follow.md",
     form_a_cluster: "docs/how-to/form-a-cluster.md",
+    http: "docs/reference/http.md",
     import_pins: "docs/how-to/import-pins.md",
     kubernetes_upgrade: "docs/how-to/kubernetes-upgrade.md",
     kubernetes: "docs/how-to/kubernetes.md",

@@ -100,6 +100,9 @@ async fn publish_and_roll_back(members: &Members) {
 
     assert_eq!(run(b, "names rm docs").lines().count(), 4);
     assert_eq!(run(b, "names ls"), "");
+
+    assert!(!members.pins(1).await.is_empty());
+    run(b, "gc");
     eventually("nothing stays pinned", async || {
         members.pins(0).await.is_empty()
     })

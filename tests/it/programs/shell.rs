@@ -272,3 +272,31 @@ async fn daemon_with_shell_flag_stops_when_the_shell_exits() {
         "{log}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shell_treats_the_top_like_a_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
+    let host = demo.peers()[0].rest.to_string();
+    let shell = |flags: &[&str], line: &str, code: i32| {
+        let args = [&["--host", &host, "-c", line], flags].concat();
+        let output = run(env!("CARGO_BIN_EXE_ipfs-cluster-repl"), &args, "");
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+        text(&output)
+    };
+
+    shell(&[], "mkdir trip/beach; mv trip 'Urlaub München'", 0);
+    assert!(shell(&[], "find beach", 0).contains("Urlaub München/beach"));
+    assert!(shell(&[], "cd 'Urlaub München'; du .; ls", 0).contains("beach"));
+
+    assert!(shell(&[], "rm -r 'Urlaub München'", 1).contains("--yes"));
+    shell(&["--yes"], "rm -r 'Urlaub München'", 0);
+    assert!(shell(&[], "trash empty", 1).contains("--yes"));
+    shell(&[], "trash restore 'Urlaub München'", 0);
+
+    let inside = "cd 'Urlaub München'; rm beach; trash restore beach; rm beach; trash";
+    assert!(shell(&[], inside, 0).contains("beach"));
+    shell(&["--yes"], "trash empty", 0);
+    assert!(!shell(&[], "trash", 0).contains("beach"));
+    demo.stop().await;
+}

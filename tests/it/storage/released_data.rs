@@ -475,6 +475,49 @@ async fn folders_with_their_packs_links_and_quotas_are_read() {
     }
 }
 
+/// Returns the ID of the only item of the trash that has a kind and a path.
+#[cfg(target_os = "linux")]
+async fn trash_id(peer: &Peer, kind: &str, path: &str) -> String {
+    let listed = peer.rest("GET", "/trash").await;
+    let mut items = listed.documents();
+    items.retain(|item| item["kind"] == kind && item["path"] == path);
+
+    assert_eq!(items.len(), 1, "{path}: {}", listed.text());
+    items[0]["id"].as_str().unwrap().to_owned()
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn folders_removals_and_links_join_the_tree_and_the_trash() {
+    for release in ["6d8d380e-crdt", "6d8d380e-raft"] {
+        let mut peer = unpack(release).await;
+        let _clock = start_after_the_recording(&mut peer).await;
+        let top = peer.rest("GET", "/tree").await.documents();
+        assert!(top.iter().any(|item| item["path"] == "papers"), "{top:?}");
+        assert!(top.iter().all(|item| item["path"] != "drafts"), "{top:?}");
+
+        for (kind, path) in [("folder", "drafts"), ("file", "papers/gone.txt")] {
+            let id = trash_id(&peer, kind, path).await;
+            ctl(&peer, &format!("trash restore {id}"));
+        }
+        assert_eq!(ctl(&peer, "cat drafts/plan.txt"), "in a removed folder");
+        assert_eq!(ctl(&peer, "cat papers/gone.txt"), "removed long ago");
+
+        ctl(&peer, "mv papers Unterlagen");
+        ctl(&peer, "mv Unterlagen/log.txt Unterlagen/diary.txt");
+        let versions = ctl(&peer, "versions Unterlagen/diary.txt");
+        assert_eq!(versions.lines().count(), 30, "{versions}");
+
+        let links = parse(&read(&peer, "links.json"));
+        let link = links["file"].as_str().unwrap().replace("http://peer", "");
+        ctl(&peer, "mv Unterlagen/2025/tax.txt Unterlagen/");
+        assert_eq!(get(&peer, &link).await, "my tax return");
+        ctl(&peer, "rm Unterlagen/tax.txt");
+        assert_eq!(peer.rest("GET", &link).await.status, 404);
+        assert!(peer.stop().await.success());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn archive_with_a_folder_is_restored() {
     let mut peer = unpack("6d8d380e-crdt").await;

@@ -189,7 +189,11 @@ impl Kind {
                 let file = peer.view().file(content.cid).await;
                 file.is_ok_and(|found| found.file.name == NAME)
             }
-            Self::Unpin | Self::Release | Self::RemoveName => pin.is_none(),
+            Self::Unpin | Self::Release => pin.is_none(),
+            Self::RemoveName => {
+                let names = peer.file_layer().published_names();
+                names.current(NAME).await.unwrap().is_none()
+            }
             Self::Rollback => {
                 let current = peer
                     .file_layer()

@@ -277,6 +277,7 @@ fn content_stays_until_its_last_version_and_the_users_release_it() {
         assert_eq!(current(&sim, 0, "staging").await, Some(cid(0)));
         peer.pin(Pin::with_options(cid(0), on(&[0]))).await.unwrap();
         peer.view().remove("staging", None).await.unwrap();
+        peer.empty_trash(false).await.unwrap();
         assert!(!peer.allocation(cid(0)).await.unwrap().options.has_marks());
     });
 }
@@ -341,13 +342,11 @@ fn undo_restores_a_removed_name_and_gives_a_released_version_to_the_users() {
                 .has_marks()
         );
         sim.peer(0).view().remove("docs", None).await.unwrap();
-        for n in [2, 1] {
-            sim.peer(0).view().restore_pin(cid(n), false).await.unwrap();
-            sleep(mins(1)).await;
-        }
+        sim.peer(0).view().restore_pin(cid(2), false).await.unwrap();
+        sleep(mins(1)).await;
         assert_eq!(
             states(&sim, "docs").await,
-            [(3, VersionState::Current), (2, VersionState::Superseded)]
+            [(3, VersionState::Current), (2, VersionState::Previous)]
         );
         assert!(is_pinned(&sim, 0).await);
     });
@@ -362,14 +361,15 @@ fn undo_of_a_removed_name_does_not_serve_an_older_version_first() {
         }
         sim.peer(0).view().remove("docs", None).await.unwrap();
         sleep(secs(5)).await;
-        for n in 0..2 {
-            sim.peer(0).view().restore_pin(cid(n), false).await.unwrap();
-            sleep(secs(1) / 4).await;
-        }
+
+        assert!(sim.peer(0).view().restore_pin(cid(0), false).await.is_err());
+        assert_eq!(current(&sim, 0, "docs").await, None);
+
+        sim.peer(0).view().restore_pin(cid(1), false).await.unwrap();
         sleep(mins(1)).await;
         assert_eq!(
             states(&sim, "docs").await,
-            [(2, VersionState::Current), (1, VersionState::Superseded)]
+            [(2, VersionState::Current), (1, VersionState::Previous)]
         );
     });
 }
@@ -396,9 +396,7 @@ fn undo_restores_a_version_whose_content_another_name_has_kept() {
             .unwrap_err();
         assert!(surplus.message.contains("nothing to restore"), "{surplus}");
         sim.peer(0).view().remove("live", None).await.unwrap();
-        for n in [1, 2] {
-            sim.peer(0).view().restore_pin(cid(n), false).await.unwrap();
-        }
+        sim.peer(0).view().restore_pin(cid(2), false).await.unwrap();
         until_current(&sim, &[0, 1], "live", 2, mins(1)).await;
     });
 }

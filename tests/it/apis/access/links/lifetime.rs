@@ -192,7 +192,7 @@ async fn links_end_with_their_name_and_return_with_its_restore() {
     assert!(!admin(&peer, "ls").contains("link-"));
 
     admin(&peer, "names rm docs");
-    assert_eq!(admin(&peer, "pin ls"), "");
+    assert_eq!(admin(&peer, "ls"), "");
     admin(&peer, "pin restore --since 1h");
     wait_for_status(&peer, &latest, 200).await;
     assert_eq!(text(&peer, &fixed).await, "first entry");
