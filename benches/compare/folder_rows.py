@@ -14,12 +14,13 @@ from daemons import Figures, Ipfs, Lab, Peer, curl, required_path, wait_for
 N_FILES_EACH = 100
 N_LARGE = 100_000
 N_PUTS = 20
+PUT_MEASURES = ["put 10 kB into 100 files: time, ms", "put 10 kB into 100,000 files: time, ms"]
 
 
-def make_tree(lab: Lab, name: str, n_files: int) -> Path:
+def make_tree(lab: Lab, name: str, n_files: int, n_files_each: int = N_FILES_EACH) -> Path:
     tree = lab.directory / name
     for number in range(n_files):
-        directory = tree / str(number // N_FILES_EACH)
+        directory = tree / str(number // n_files_each)
         directory.mkdir(parents=True, exist_ok=True)
         (directory / f"file-{number}").write_text(f"file {number} of {name}")
     return tree
@@ -110,20 +111,30 @@ def measure_search(lab: Lab, peer: Peer) -> list[float]:
     return [first_hit, time.monotonic() - began, peak_kib / 1024]
 
 
+def start_embedded_peers(lab: Lab) -> list[Peer]:
+    """Their writes wait for a second machine."""
+    return start_peers(lab, [None] * 3, TWO_MACHINES)
+
+
+def measure_puts(lab: Lab, peers: list[Peer]) -> list[float]:
+    """Creates the folders `small` and `large`, and returns the figures of `PUT_MEASURES`."""
+    figures = []
+    for name, n_files in (("small", 100), ("large", N_LARGE)):
+        peers[0].ctl("put", "-r", make_tree(lab, name, n_files), name)
+        figures.append(median_put(lab, peers, put_into(peers[0], name)))
+    return figures
+
+
 def embedded_folder(lab: Lab) -> Figures:
-    """Writes wait for a second machine. Kubo has no such commands."""
-    names = ["put 10 kB into 100 files: time, ms", "put 10 kB into 100,000 files: time, ms",
-             "add -r of 10,000 files: time, s", "put -r of 10,000 files: time, s",
+    """Kubo has no such commands."""
+    names = [*PUT_MEASURES, "add -r of 10,000 files: time, s", "put -r of 10,000 files: time, s",
              "find --inside 100,000 files: first hit, s", "the same: time, s", "the same: memory of ctl, MiB"]
     if not lab.service:
         return dict.fromkeys(names, 0)
 
-    peers = start_peers(lab, [None] * 3, TWO_MACHINES)
+    peers = start_embedded_peers(lab)
     first = peers[0]
-    figures = []
-    for name, n_files in (("small", 100), ("large", N_LARGE)):
-        first.ctl("put", "-r", make_tree(lab, name, n_files), name)
-        figures.append(median_put(lab, peers, put_into(first, name)))
+    figures = measure_puts(lab, peers)
 
     added = make_tree(lab, "added", 10_000)
     wait_until_settled(peers)
