@@ -52,7 +52,9 @@ jobs:
           - name: archive
             command: ARCHIVE_FROM=$SEED ARCHIVE_HISTORIES=500 cargo test --release -p cluster_archive histories
           - name: folders
-            command: FOLDER_FROM=$SEED FOLDER_HISTORIES=2000 cargo test --release -p cluster_folders
+            command: FOLDER_FROM=$SEED FOLDER_HISTORIES=2000 JOURNAL_FROM=$SEED JOURNAL_HISTORIES=2000 cargo test --release -p cluster_folders
+          - name: tree
+            command: TREE_FROM=$SEED TREE_HISTORIES=2000 cargo test --release -p cluster_simulation tree_of_files
           - name: block store
             command: >-
               STORE_DAMAGE_FROM=$SEED STORE_DAMAGE_HISTORIES=1000 POWER_CUT_FROM=$SEED POWER_CUT_HISTORIES=200

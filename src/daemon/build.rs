@@ -11,7 +11,7 @@ use cluster_compat::http::conn::Layer;
 use cluster_compat::proxy;
 use cluster_compat::types::Multiaddr;
 use members::{Bars, BarsArgs, Contacts, TrustMonitor};
-use net::{Network, NetworkArgs, rpc};
+use net::{ClusterNetwork as _, Network, NetworkArgs, rpc};
 use node::Node;
 use peer::informer::{Informer, QueueSize};
 use peer::memory::Memory;
@@ -151,7 +151,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
         .accept(&[rpc::PROTOCOL], rpc::MAX_WAITING)
         .map_err(Error::step("creating RPC server"))?;
     let token_streams = network
-        .accept(&[wire::tokens::PROTOCOL], TOKEN_STREAMS)
+        .accept_streams(wire::tokens::PROTOCOL, TOKEN_STREAMS)
         .map_err(Error::step("setting up API tokens"))?;
 
     let sockets = ApiSockets::bind(config, &network, &network_tasks).await?;
@@ -271,7 +271,8 @@ pub(super) async fn build(mut args: RunArgs) -> Result<RunningPeer, Error> {
     let tokens = Tokens::start(TokensArgs {
         kv: Arc::new(db.clone()),
         directory: &config.folder,
-        network: network.clone(),
+        network: Arc::new(network.clone()),
+        peer_events: network.peer_events(),
         consensus: Arc::clone(&consensus),
         membership: Arc::clone(cluster.membership()),
         cluster: cluster_domain(config),

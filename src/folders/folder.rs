@@ -342,6 +342,7 @@ impl Folder {
 
     pub(crate) fn next_number(&self) -> u64 {
         let numbers = self.versions.iter().map(|it| it.number);
+        let numbers = numbers.chain(self.records().filter_map(|it| it.last_number));
         numbers.max().unwrap_or(0).saturating_add(1)
     }
 
@@ -355,6 +356,7 @@ impl Folder {
         let heads = heads_among(self.stored());
         let mut lineage = self.next_record();
         lineage.parents = heads.iter().map(|head| head.stamp).collect();
+        lineage.last_number = Some(self.next_number() - 1);
         lineage.stamp = stamp;
         lineage.keep = keep.or_else(|| self.keep());
         lineage.seen = join(&self.versions);

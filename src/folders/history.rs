@@ -9,11 +9,12 @@ use cluster_types::{Cid, ContentPath, PathState};
 use crate::Job;
 use crate::error::Result;
 use crate::folder::{Folder, time_of};
-use crate::journal::{Entry, EventKind};
+use crate::journal::{Entry, Event, EventKind};
 use crate::marks::Marks;
 use crate::path::{FolderPath, Names};
-use crate::timeline::{Node, Timeline};
+use crate::timeline::{Node, Timeline, valid_steps};
 use crate::trace::{End, Origin, Target, Trace};
+use crate::trash::undone_removals;
 
 /// Maximum number of the latest contents of a path that are listed.
 const MAX_LISTED: usize = 100_000;
@@ -133,6 +134,40 @@ impl Job<'_> {
         self.trace_each(&folder, &timeline, ends).await
     }
 
+    /// Returns where those files have come from that are in the folder or in its trash.
+    pub async fn origins(&self) -> Result<Vec<Origin>> {
+        let folder = self.existing().await?;
+        let timeline = self.timeline(&folder).await?;
+        let revivals = self.revivals(&timeline).await?;
+        let undone = undone_removals(&timeline, &revivals);
+
+        let mut trace = Trace::new(self, &timeline, &revivals);
+        if let Some(latest) = folder.latest() {
+            trace.add(End::Path(latest.stamp, Names::new()));
+        }
+        for event in timeline.entries().flat_map(|entry| &entry.events) {
+            if event.removed_content().is_some() && !undone.contains(&event.key) {
+                trace.add(Target::removal(&event.key).0);
+            }
+        }
+
+        while trace.next().await?.is_some() {}
+        Ok(trace.origins)
+    }
+
+    /// Returns the IDs of the requests that the folder is known to have applied.
+    pub async fn applied_requests(&self) -> Result<HashSet<u64>> {
+        let folder = self.read().await?;
+        let records = folder.versions.iter().filter_map(|it| it.lineage.as_ref());
+        let mut ids: HashSet<u64> = records.flat_map(|it| it.requests.clone()).collect();
+
+        let journal = self.read_journal(&folder, 0).await?;
+        for entry in valid_steps(&folder, &journal) {
+            ids.extend(entry.events.iter().filter_map(Event::request));
+        }
+        Ok(ids)
+    }
+
     /// Returns whether the folder has the event at which a target begins.
     pub async fn has_target(&self, target: &Target) -> Result<bool> {
         let End::Event(key, _) = &target.0 else {
@@ -149,11 +184,16 @@ impl Job<'_> {
 
     /// Returns the files that have left one of some paths, the latest first.
     pub(crate) async fn exits(&self, timeline: &Timeline, paths: &[Names]) -> Result<Vec<Exit>> {
+        let undone = undone_removals(timeline, &self.revivals(timeline).await?);
         let mut exits = Vec::new();
         for entry in timeline.entries().rev() {
             for path in paths {
                 exits.extend(self.exit(timeline, entry, path).await?);
             }
+        }
+
+        for exit in &mut exits {
+            exit.has_moved |= matches!(&exit.end, End::Event(key, _) if undone.contains(key));
         }
         Ok(exits)
     }

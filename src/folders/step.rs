@@ -21,7 +21,8 @@ pub enum Step {
         name: String,
         to: String,
     },
-    /// Ends a move from another folder, or without `from` from a pin.
+    /// Ends a move from another folder, or without `from` from a pin. With the name `.`, a directory
+    /// becomes the top of a new folder.
     Arrive {
         #[serde(with = "as_text")]
         cid: Cid,

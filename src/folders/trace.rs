@@ -110,6 +110,14 @@ impl<'a> Trace<'a> {
                 }
             }
 
+            // Where older versions were dropped, only those with events have left entries.
+            if let Some((stamp, node)) = nodes.range(..self.stamp).next_back()
+                && !marks.is_empty()
+                && node.incoming.iter().any(|entry| entry.lines.is_none())
+            {
+                self.pending.entry(*stamp).or_default().add(marks);
+            }
+
             // An awaited event can be in any entry.
             let next = if self.awaited.is_empty() {
                 self.pending.range(..self.stamp).next_back().map(|it| *it.0)
@@ -126,7 +134,10 @@ impl<'a> Trace<'a> {
 
     /// Returns where the marked files were before an entry.
     async fn undo(&mut self, entry: &Entry, mut marks: Marks) -> Result<Marks> {
-        if matches!(entry.kind, Kind::Rollback(_)) {
+        if let Kind::Rollback(target) = entry.kind {
+            if target < entry.to.stamp && !marks.is_empty() {
+                self.pending.entry(target).or_default().add(marks.clone());
+            }
             for removal in self.revivals.get(&entry.to.stamp).into_iter().flatten() {
                 self.hand_over(&removal.key, marks.part(&removal.path));
                 marks.clear(&removal.path);

@@ -2,7 +2,7 @@
 //! because a pin may be gone before the tracker reads it.
 
 use cluster_types::go::time::Time;
-use cluster_types::{Cid, Claim, PartyKind};
+use cluster_types::{Cid, Claim, FolderHold, PartyKind};
 use store::pin_ownership::{self, Ownership};
 use store::{Error, KvWrite, Table};
 use wire::{key, pin_pb};
@@ -53,15 +53,18 @@ pub(super) fn on_given_up(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> 
     Ok(())
 }
 
-/// Returns the claims of an encoded pin, if all belong to tokens, secrets and successors.
+/// Returns the claims of an encoded pin, if all belong to tokens, secrets and successors. The
+/// history of a folder does not count, because no operator has pinned that before.
 fn restricted_claims(cid: Cid, value: &[u8]) -> Option<Vec<Claim>> {
     if !pin_pb::may_have_marks(value) {
         return None;
     }
 
     let claims = pin_pb::decode_as(cid, value).ok()?.claims();
-    let is_restricted =
-        |claim: &Claim| claim.party.is_restricted() || claim.party.kind() == PartyKind::Successor;
+    let is_restricted = |claim: &Claim| {
+        let is_successor = claim.party.kind() == PartyKind::Successor;
+        claim.party.is_restricted() || is_successor && FolderHold::of(&claim.party).is_none()
+    };
     claims.iter().all(is_restricted).then_some(claims)
 }
 

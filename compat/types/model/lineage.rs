@@ -89,6 +89,9 @@ pub struct Lineage {
     /// The stamps of the versions that it was made from. Release 0.4.0 has not recorded them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<u64>,
+    /// The highest number before a publication or a rollback. The latter keeps its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_number: Option<u64>,
     /// The stamp of the folder's first version, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub born: Option<u64>,

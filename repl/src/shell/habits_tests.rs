@@ -42,7 +42,7 @@ fn other_spellings_mean_the_same_as_go_spellings() {
 fn habit_gets_one_line_that_names_the_right_command() {
     for (line, right) in [
         ("delete a", "rm NAME"),
-        ("undo", "pin restore"),
+        ("undo", "trash restore"),
         ("search a", "find TEXT"),
         ("df", "du"),
         ("ls -l", "pin ls --long"),
@@ -67,7 +67,7 @@ fn habit_gets_one_line_that_names_the_right_command() {
 fn shell_gives_hints_too() {
     for (line, right) in [
         ("upload a", "put -r"),
-        ("undo", "pin restore"),
+        ("undo", "trash restore"),
         ("invite", "ipfs-cluster-service invite"),
         ("ls --json", "| json"),
     ] {

@@ -6,11 +6,11 @@ use std::path::Path;
 use args::declare::command;
 use args::table::{Argument, Command, Flag};
 use cluster_client::RestClient;
-use cluster_types::byte_text::from_bytes;
+use cluster_types::byte_text::{from_bytes, printable};
 use cluster_types::go::time::Time;
 use cluster_types::{FileKind, FolderMoment, TreeChange, TreeRequest, parse_cid};
 
-use super::path::{KnownFolders, Place};
+use super::path::{self, KnownFolders, Place};
 use super::source::{self, Source};
 use super::{moment, report};
 use crate::lookup::names::{self, Lookup, NameError};
@@ -94,7 +94,8 @@ pub(crate) async fn cp(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let (sources, target) = sources_and_target(request, "cp")?;
     let at = moment::of(request.flags)?;
     let to = target.as_target(sources.len());
-    let becomes_folder = target.is_new_name(client).await? && sources.len() == 1;
+    let goes_to_top = goes_to_top(request);
+    let becomes_folder = goes_to_top || target.is_new_name(client).await? && sources.len() == 1;
 
     let mut changes = Vec::new();
     let mut includes_until = None;
@@ -108,6 +109,9 @@ pub(crate) async fn cp(request: &Request<'_>, output: &mut Output<'_>) -> Result
         if original.is_directory && !request.flags.bool("recursive") {
             let cause = format!("{argument:?} is a directory; copy it with \"cp -r\"");
             return Err(Failure::new("", cause));
+        }
+        if goes_to_top && !original.is_directory {
+            return Err(path::file_at_top(argument));
         }
         if becomes_folder && original.is_directory || argument.as_encoded_bytes().ends_with(b"/.") {
             original.take_entries();
@@ -128,27 +132,32 @@ pub(crate) async fn mv(request: &Request<'_>, output: &mut Output<'_>) -> Result
     let (sources, target) = sources_and_target(request, "mv")?;
     let replace = !request.flags.bool("no-clobber");
 
+    if goes_to_top(request) && source::is_folder(client, &target.path).await? {
+        let cause = format!("there is a folder {:?} already", printable(&target.path));
+        return Err(Failure::new("", cause));
+    }
+
+    // The peer knows whether a single source renames a folder, or becomes one.
     let mut folders = KnownFolders::default();
     let mut changes = Vec::new();
-    let mut is_rename = false;
+    let mut may_be_new = goes_to_top(request);
     for argument in sources {
-        let Some(place) = folders.place_of(client, argument).await? else {
-            let to = target.as_target(sources.len());
-            changes.push(move_of_pin(client, argument, to, replace, output).await?);
-            continue;
-        };
-
-        is_rename = sources.len() == 1 && place.is_folder() && !place.path.ends_with("/.");
-        let to = if is_rename {
+        let place = folders.place_of(client, argument).await?;
+        may_be_new |=
+            sources.len() == 1 && place.as_ref().is_some_and(|it| !it.path.ends_with("/."));
+        let to = if may_be_new {
             target.path.clone()
         } else {
             target.as_target(sources.len())
         };
-        let from = place.path;
-        changes.push(TreeChange::Move { from, to, replace });
+
+        changes.push(match place {
+            Some(Place { path: from }) => TreeChange::Move { from, to, replace },
+            None => move_of_pin(client, argument, to, replace, output).await?,
+        });
     }
 
-    if !is_rename && target.is_new_name(client).await? {
+    if !may_be_new && target.is_new_name(client).await? {
         let mut cause = target.absence();
         if matches!(changes[..], [TreeChange::MovePin { .. }]) {
             cause.push_str(". To rename a pin, run \"pin edit --name NEW NAME\"");
@@ -201,6 +210,13 @@ async fn move_of_pin(
     })
 }
 
+fn goes_to_top(request: &Request<'_>) -> bool {
+    request
+        .args
+        .last()
+        .is_some_and(|target| path::is_top(target))
+}
+
 fn note_if_local(argument: &OsStr, output: &mut Output<'_>) {
     if Path::new(argument).exists() {
         output.note(&format!(
@@ -222,7 +238,7 @@ fn sources_and_target<'a>(
         let cause = format!("{target:?} is no folder; to copy to this machine, use \"get\"");
         return Err(Failure::new("", cause));
     }
-    Ok((sources, Place::parse(target)?))
+    Ok((sources, Place::parse_target(target, sources)?))
 }
 
 /// A source of `cp`.

@@ -32,6 +32,16 @@ impl Place {
         Ok(place)
     }
 
+    /// Parses the target of some sources. A directory that goes to the top becomes a folder, so `/`
+    /// stands for the last name of the only source.
+    pub(crate) fn parse_target(argument: &OsStr, sources: &[OsString]) -> Result<Self, Failure> {
+        let name = match sources {
+            [source] if is_top(argument) => Path::new(source).file_name(),
+            _ => None,
+        };
+        Self::parse(name.unwrap_or(argument))
+    }
+
     /// Returns the name of the folder.
     pub(crate) fn folder(&self) -> &str {
         self.path.split('/').next().unwrap_or_default()
@@ -75,6 +85,17 @@ impl Place {
         let word = quote(&folder);
         format!("there is no folder {folder:?}; to create it, write {word}/")
     }
+}
+
+/// Returns whether an argument is the top of the tree.
+pub(crate) fn is_top(argument: &OsStr) -> bool {
+    argument == "/"
+}
+
+/// Refuses a source that is no directory, but goes to the top.
+pub(crate) fn file_at_top(source: &OsStr) -> Failure {
+    let cause = format!("{source:?} is no directory, and the top has only folders; give one");
+    Failure::new("", cause)
 }
 
 /// Converts an argument to a path from the top.

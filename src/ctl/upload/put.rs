@@ -1,6 +1,7 @@
 //! The `put` command, which uploads files into a folder.
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::sync::Arc;
 
 use args::declare::command;
@@ -14,7 +15,7 @@ use cluster_types::{MAX_KEEP, TreeChange, TreeRequest};
 use super::add::{parameters, progress_bar, sources};
 use super::closing::explain_failure_in_folder;
 use super::files::Files;
-use crate::folders::path::Place;
+use crate::folders::path::{self, Place};
 use crate::folders::report;
 use crate::output::{Failure, Output};
 use crate::request::Request;
@@ -78,7 +79,14 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let usage = "usage: put PATH... FOLDER[/PATH], as in: put a.pdf papers/";
         return Err(Failure::new("", usage));
     };
-    let target = Place::parse(target)?;
+    let goes_to_top = path::is_top(target);
+    if let Some(file) = paths
+        .iter()
+        .find(|it| goes_to_top && Path::new(it).is_file())
+    {
+        return Err(path::file_at_top(file));
+    }
+    let target = Place::parse_target(target, paths)?;
     check_paths(paths)?;
 
     let upload = Request {
@@ -103,7 +111,7 @@ pub(crate) async fn put(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         .check_names()
         .map_err(|cause| Failure::new("", cause))?;
 
-    let becomes_folder = target.is_new_name(&request.client).await?;
+    let becomes_folder = goes_to_top || target.is_new_name(&request.client).await?;
     let mut wanted = TreeRequest::new(vec![TreeChange::Put {
         from: part_to_copy(paths, &files, becomes_folder),
         to: target.as_target(paths.len()),

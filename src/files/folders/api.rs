@@ -110,7 +110,8 @@ impl View {
         // All content is stored before the coordinator is asked, so a slow upload does not hold up
         // the other changes of the folder.
         let has_copies = !sources.is_empty();
-        let mut copies = Box::pin(Copies::store(&self.layer.host, sources, &placement)).await?;
+        let id = rand::random();
+        let mut copies = Box::pin(Copies::store(&self.layer.host, id, sources, &placement)).await?;
         let mut staged = match upload {
             Some(upload) => Some(
                 self.stage_upload(opened, &steps, upload, &placement)
@@ -122,7 +123,7 @@ impl View {
         let is_moved =
             has_placement(&settings.options) || earlier.is_some_and(|it| *it != placement);
         let request = Request {
-            id: rand::random(),
+            id,
             changes: steps,
             upload: staged.as_ref().map(|staged| staged.root.to_string()),
             expect: settings.expect.clone(),

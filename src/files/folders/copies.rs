@@ -64,9 +64,11 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// Returns once a peer of the folder has all content of each CID.
+    /// Returns once a peer of the folder has all content of each CID. The claims are named after
+    /// the ID of the `request`, so that a deletion can end those that a crash has left.
     pub(super) async fn store(
         host: &Arc<ClusterHost>,
+        request: u64,
         sources: Sources,
         placement: &Placement,
     ) -> Result<Self> {
@@ -81,7 +83,7 @@ impl Copies {
         // This exists before the first claim, so that a failure or a cancellation ends them all.
         let mut copies = Self {
             host: Arc::clone(host),
-            party: Party::upload(rand::random()),
+            party: Party::upload(request),
             cids: single.clone(),
             successor: None,
         };

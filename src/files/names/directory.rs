@@ -84,6 +84,16 @@ impl NameDirectory {
         this
     }
 
+    /// Makes a write of this peer visible before its event arrives.
+    pub(super) fn on_written(&self, pin: &Pin) {
+        self.note_titles(pin);
+
+        let names = names_of(pin);
+        if !names.is_empty() {
+            self.cids.lock().entry(pin.cid).or_default().extend(names);
+        }
+    }
+
     /// Records that a pin was written, or was removed if `pin` is `None`.
     pub(crate) fn on_change(&self, cid: Cid, pin: Option<&Pin>) {
         let names = pin.map(names_of).unwrap_or_default();

@@ -166,7 +166,8 @@ impl Draft {
             .unwrap_or_default();
 
         let mut claim = self.claim.clone();
-        claim.number = last_number.saturating_add(1);
+        let recorded = self.lineage.as_ref().and_then(|it| it.last_number);
+        claim.number = last_number.max(recorded.unwrap_or(0)).saturating_add(1);
         let now = publisher.majority_micros();
         claim.id = now.max(last_id.saturating_add(1)).max(claim.stamp);
         if let Change::Claim(pin, _) = &mut request.change {

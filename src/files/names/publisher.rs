@@ -280,7 +280,7 @@ impl Publisher {
     pub(crate) async fn change(&self, request: Request) -> Result<()> {
         let cid = request.cid;
         match self.writer.apply(request).await {
-            Ok(pin) => self.directory.note_titles(&pin),
+            Ok(pin) => self.directory.on_written(&pin),
             Err(cause) if cause.is_not_found() => {}
             Err(cause) => return Err(cause),
         }

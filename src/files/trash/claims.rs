@@ -43,15 +43,20 @@ impl Trash {
     }
 
     async fn folders_with(&self, key_prefix: String) -> Result<Vec<TrashedFolder>> {
+        let pins = self.pins_with(key_prefix).await?;
+        Ok(TrashedFolder::all_in(&pins, Time::now()))
+    }
+
+    /// Returns the pins with a metadata key that has a prefix.
+    pub(super) async fn pins_with(&self, key_prefix: String) -> Result<Vec<Pin>> {
         let pinset = self.consensus.pinset();
         let prefix = key_prefix.clone();
         let indexed = spawn_blocking(move || pinset.with_key_prefix(&prefix)).await;
 
-        let pins = match indexed.map_err(Error::internal)?.map_err(Error::internal)? {
-            Some(pins) => pins,
-            None => self.scan_for(&key_prefix).await?,
-        };
-        Ok(TrashedFolder::all_in(&pins, Time::now()))
+        match indexed.map_err(Error::internal)?.map_err(Error::internal)? {
+            Some(pins) => Ok(pins),
+            None => self.scan_for(&key_prefix).await,
+        }
     }
 
     /// Reads the whole pinset, because its index is still being built.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use cluster_api::{Error, Result};
 use cluster_types::backoff::Policy;
-use cluster_types::{Cid, Deletion, PeerId, PublishedName};
-use folders::{Plan, Progress, Target};
+use cluster_types::{CLAIM_PREFIX, Cid, Deletion, Party, PeerId, PublishedName};
+use folders::{Host as _, Need, Plan, Progress, Target};
 use peer::refuse_follower;
 use state::consensus::operation;
 use state::removed::Log;
@@ -204,13 +204,75 @@ impl<'a> Deleter<'a> {
         let name = folder.name();
         self.sample.add(name.to_owned(), folder.last.cid).await;
 
-        match self.end_folder(folder, logged).await {
+        let deleted = async {
+            self.purge_origins(folder).await?;
+            self.end_folder(folder, logged).await
+        };
+        match deleted.await {
             Ok(()) => self.result.n_deleted += 1,
             Err(cause) => {
                 let error = format!("the folder {name} was not deleted completely: {cause}");
                 self.result.errors.push(error);
             }
         }
+    }
+
+    /// Deletes the files of a removed folder from the folders that they had been moved out of.
+    async fn purge_origins(&mut self, folder: &TrashedFolder) -> Result<()> {
+        let view = self.view;
+        let Some(place) = Place::removed(view, folder.clone()) else {
+            return Ok(());
+        };
+
+        let origins = place.job(view).origins().await?;
+        self.end_copies(&place).await?;
+        self.purge_from(view.find_origins(origins).await?, false)
+            .await
+    }
+
+    /// Ends the claims by which finished requests have stored content for a folder. They end by
+    /// themselves a little later, but only after days if their peer has crashed.
+    async fn end_copies(&mut self, place: &Place) -> Result<()> {
+        let view = self.view;
+        let prefix = format!("{CLAIM_PREFIX}upload/");
+        let mut pins = view.layer.trash.pins_with(prefix).await?;
+        let requests = place.job(view).applied_requests().await?;
+        let finished: HashSet<Party> = requests.into_iter().map(Party::upload).collect();
+        pins.retain(|pin| {
+            pin.claims()
+                .iter()
+                .any(|claim| finished.contains(&claim.party))
+        });
+        let Some(latest) = place.published.latest.as_ref().filter(|_| !pins.is_empty()) else {
+            return Ok(());
+        };
+
+        // Until the latest version has replicas, they may be all that keeps some of its content.
+        let mut backoff = BACKOFF.start();
+        let deadline = Instant::now() + REPLICAS_TIMEOUT;
+        while view.peer.reader.get_local(&latest.cid)?.is_some()
+            && !view
+                .layer
+                .host
+                .has_replicas(latest.cid, Need::Acknowledged)
+                .await
+        {
+            if Instant::now() >= deadline {
+                return Ok(());
+            }
+            sleep(backoff.next_delay()).await;
+        }
+
+        for pin in pins {
+            let parties = pin.claims().into_iter().map(|claim| claim.party);
+            let parties = parties.filter(|party| finished.contains(party)).collect();
+            view.layer
+                .trash
+                .give_up(pin.cid, parties, &view.caller)
+                .await?;
+            self.released.insert(pin.cid);
+        }
+        Ok(())
     }
 
     /// Its links have ended with its removal, and only its restore would bring them back.
@@ -294,9 +356,20 @@ impl<'a> Deleter<'a> {
         targets: Vec<Target>,
         takes_removed: bool,
     ) -> Result<()> {
-        let view = self.view;
         let n_targets = targets.len() as u64;
-        let mut pending = VecDeque::from([(Place::live(folder), targets)]);
+        self.purge_from(vec![(Place::live(folder), targets)], takes_removed)
+            .await?;
+        self.result.n_deleted += n_targets;
+        Ok(())
+    }
+
+    async fn purge_from(
+        &mut self,
+        places: Vec<(Place, Vec<Target>)>,
+        takes_removed: bool,
+    ) -> Result<()> {
+        let view = self.view;
+        let mut pending = VecDeque::from(places);
         let mut plans = Vec::new();
         while let Some((place, targets)) = pending.pop_front() {
             if plans.len() == MAX_PLANS {
@@ -324,10 +397,10 @@ impl<'a> Deleter<'a> {
 
         // The origins come first, because only the later folders tell where they are.
         while let Some((place, plan)) = plans.pop() {
+            self.end_copies(&place).await?;
             self.complete(&place, Task::Purge(&plan)).await?;
             self.purged.push(place.published);
         }
-        self.result.n_deleted += n_targets;
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use cluster_types::{Cid, PublishedName};
 use folders::{History, Host as _, Job, Origin, Target};
 use tracing::warn;
 
+use super::folder::TrashedFolder;
 use super::host::RemovedHost;
 use crate::View;
 
@@ -22,6 +23,15 @@ impl Place {
             published,
             removed: None,
         }
+    }
+
+    /// Returns `None` if only the log of removed pins has the folder.
+    pub(super) fn removed(view: &View, folder: TrashedFolder) -> Option<Self> {
+        Some(Self {
+            name: folder.name().to_owned(),
+            removed: Some(RemovedHost::new(&view.layer.trash, folder.stamp?)),
+            published: folder.published,
+        })
     }
 
     pub(super) fn id(&self) -> &str {
@@ -98,13 +108,8 @@ impl View {
         let live = self.layer.names.directory.named().await?;
         let mut places: Vec<Place> = live.into_iter().map(Place::live).collect();
 
-        for folder in trash.wrapped_folders().await? {
-            places.push(Place {
-                name: folder.name().to_owned(),
-                removed: folder.stamp.map(|stamp| RemovedHost::new(trash, stamp)),
-                published: folder.published,
-            });
-        }
+        let removed = trash.wrapped_folders().await?.into_iter();
+        places.extend(removed.filter_map(|folder| Place::removed(self, folder)));
         places.retain(|place| place.published.latest.is_some());
         Ok(places)
     }

@@ -32,7 +32,11 @@ impl Planner<'_> {
 
         let target = self.target_batch(to).await?;
         if self.is_new_name(target, to) {
-            return Err(needs_slash(to));
+            let (_, cid) = self.unchanged(source, from).await?;
+            let is_directory = self.view.layer.host.is_directory(cid).await?;
+            if from.inner.has_dot || !is_directory || !self.makes_folder(target, to) {
+                return Err(needs_slash(to));
+            }
         }
         if !from.inner.has_dot {
             return self
@@ -101,9 +105,14 @@ impl Planner<'_> {
             folder: self.batches[source].opened.folder.id.clone(),
             key: key.clone(),
         };
+        let name = if self.makes_folder(target, to) {
+            ENTRIES.to_owned()
+        } else {
+            self.last_name(source, &names)
+        };
         let arrive = Step::Arrive {
             cid,
-            name: self.last_name(source, &names),
+            name,
             to: to.text.clone(),
             replace: may_replace,
             from: Some(departure),

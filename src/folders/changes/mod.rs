@@ -107,17 +107,20 @@ impl Tree<'_> {
         from: Option<&Departure>,
     ) -> Result<()> {
         let item = self.linked_item(cid).await?;
-        let name = match name {
-            "" | "." => cid.to_string().into_bytes(),
-            name => byte_text::to_bytes(name),
+        let to = self.draft.parse(to).await?;
+        let becomes_folder = name == "." && self.is_new && to.names.is_empty();
+        let target = match name {
+            _ if becomes_folder => to,
+            "" | "." => self.target(cid.to_string().as_bytes(), &to).await?,
+            name => self.target(&byte_text::to_bytes(name), &to).await?,
         };
 
-        let target = self.target(&name, &self.draft.parse(to).await?).await?;
         match from {
             Some(_) => self.check_moved(item, 0, &target).await?,
             None => self.check_whole(item, &target).await?,
         }
-        self.clear_target(&target, item, may_replace).await?;
+        self.clear_target(&target, item, may_replace || becomes_folder)
+            .await?;
 
         self.place_at(&target, item);
         if let Some(Departure { folder, key }) = from.cloned() {
@@ -149,6 +152,11 @@ impl Tree<'_> {
         }
         if !may_replace {
             return Err(Error::refusal(format!("{target} exists already")));
+        }
+
+        // The top of a new folder was never stored.
+        if target.names.is_empty() {
+            return Ok(());
         }
 
         self.check_overwrite(target)?;
@@ -322,7 +330,7 @@ impl Tree<'_> {
     }
 
     fn record(&mut self, path: Names, kind: EventKind) {
-        let key = format!("{:016x}{:x}", self.request, self.outcome.events.len());
+        let key = Event::key_in(self.request, self.outcome.events.len());
         self.outcome.events.push(Event { key, path, kind });
     }
 }

@@ -211,6 +211,16 @@ impl Entry {
 }
 
 impl Event {
+    /// Returns the key of the event that has `n` others before it in a request.
+    pub(crate) fn key_in(request: u64, n: usize) -> String {
+        format!("{request:016x}{n:x}")
+    }
+
+    /// Returns the ID of the request, if the key is from [`Self::key_in`].
+    pub(crate) fn request(&self) -> Option<u64> {
+        u64::from_str_radix(self.key.get(..16)?, 16).ok()
+    }
+
     /// Returns its path, and for a move the target.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &Names> {
         let target = match &self.kind {

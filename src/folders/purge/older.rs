@@ -1,4 +1,5 @@
-//! Gives up the older versions of a folder, and keeps its trash.
+//! Gives up the older versions of a folder, and keeps its trash. The events stay too, so that a
+//! deletion can still follow a file into the folder from which it has come.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -7,8 +8,9 @@ use crate::Job;
 use crate::error::Result;
 use crate::folder::{Folder, Version};
 use crate::host::{Need, Progress};
-use crate::journal::{Entry, Event, EventKind, Journal, Kind, Stop};
+use crate::journal::{Entry, Event, EventKind, Journal, Key, Kind, Stop};
 use crate::thinning::Round;
+use crate::timeline::valid_steps;
 use crate::trash::Removal;
 
 impl Job<'_> {
@@ -33,14 +35,16 @@ impl Job<'_> {
         let round = Round::new(&folder, contact, None);
         let mut progress = self.release_older(&folder, latest, stamp, &round).await?;
         let keys: HashSet<&str> = trash.iter().map(|removal| &*removal.key).collect();
-        let is_in_trash = |event: &Event| keys.contains(&*event.key);
+        let steps = valid_steps(&folder, &journal);
+        let steps: HashSet<Key> = steps.iter().map(|entry| entry.key()).collect();
         let stays =
             |entry: &Entry| entry.to.stamp > stamp || !entry.is_step() && !round.is_merged();
 
         for segment in &journal.segments {
-            let is_needed =
-                |entry: &Arc<Entry>| stays(entry) || entry.events.iter().any(is_in_trash);
-            if !segment.entries().any(is_needed) {
+            if !segment
+                .entries()
+                .any(|it| stays(it) || !it.events.is_empty())
+            {
                 self.release_day(&segment.pin).await?;
                 continue;
             }
@@ -53,8 +57,11 @@ impl Job<'_> {
             {
                 let mut bare = Entry::new(entry.from, entry.to, entry.kind.clone(), None);
                 bare.revision = entry.revision.saturating_add(1);
-                bare.events
-                    .extend(entry.events.iter().filter(|it| is_in_trash(it)).cloned());
+                if steps.contains(&entry.key()) {
+                    let events = entry.events.iter();
+                    bare.events
+                        .extend(events.map(|event| bare_event(event, &keys)));
+                }
                 changes.insert(entry.key(), Some(Arc::new(bare)));
             }
             progress &= self.change_segment(&folder, segment, changes).await?;
@@ -126,4 +133,13 @@ impl Job<'_> {
         self.extend_journal(&Journal::default(), new, &latest.placement)
             .await
     }
+}
+
+/// Returns an event that keeps no content, unless its key is one of those in the trash.
+fn bare_event(event: &Event, trash: &HashSet<&str>) -> Event {
+    let mut event = event.clone();
+    if event.removed_content().is_some() && !trash.contains(&*event.key) {
+        event.kind = EventKind::Left;
+    }
+    event
 }

@@ -8,7 +8,7 @@ use cluster_types::Cid;
 use crate::Job;
 use crate::error::{Error, Result};
 use crate::folder::Folder;
-use crate::journal::{Entry, FileAt, Key};
+use crate::journal::{Entry, FileAt, Key, Kind};
 use crate::marks::Marks;
 use crate::path::{FolderPath, Names};
 use crate::timeline::Timeline;
@@ -26,6 +26,8 @@ pub struct Plan {
     pub(super) abandoned: HashSet<Key>,
     /// The paths of deleted directories that have at some time had something that stays.
     pub(super) spared_directories: HashSet<Names>,
+    /// The files that an earlier rollback has dropped, and a later one has brought back.
+    dropped: Vec<End>,
     pub(super) places: BTreeSet<FileAt>,
     /// The stamps of all versions that have had some of the files.
     stamps: HashSet<u64>,
@@ -72,6 +74,10 @@ impl Plan {
             }
         }
         for entry in &node.incoming {
+            if let Kind::Rollback(target) = entry.kind {
+                self.dropped
+                    .extend(dropped_between(timeline, target, stamp, marks));
+            }
             self.lines.entry(entry.key()).or_default().1 = within(entry, marks);
         }
 
@@ -84,6 +90,26 @@ impl Plan {
             }
         }
     }
+}
+
+/// Returns the marked paths that the rollbacks between two stamps have dropped.
+fn dropped_between(timeline: &Timeline, after: u64, before: u64, marks: &Marks) -> Vec<End> {
+    let between = timeline.nodes.range(after.min(before)..before);
+    let entries = between.flat_map(|(_, node)| &node.incoming);
+    let rollbacks =
+        entries.filter(|it| matches!(it.kind, Kind::Rollback(_)) && it.from.stamp >= after);
+
+    let mut ends = Vec::new();
+    for entry in rollbacks {
+        let is_dropped = |path: &&Names| {
+            entry
+                .line_over(path)
+                .is_some_and(|line| line.after.is_none())
+        };
+        let paths = marks.paths().filter(is_dropped);
+        ends.extend(paths.map(|path| End::Path(entry.from.stamp, path.clone())));
+    }
+    ends
 }
 
 /// Returns the marks at and below the paths of an entry's lines.
@@ -149,9 +175,11 @@ impl Job<'_> {
         let timeline = self.timeline(folder).await?;
         self.store_steps(folder, &timeline).await?;
 
-        // The other side of a split has had the files until the merge.
+        // The other side of a split has had the files until the merge, and other versions until a
+        // rollback.
         let mut plan = self.follow(&timeline, &ends, takes_removed).await?;
-        let merged = self.dropped_by_merges(&timeline, &plan.places, 0).await?;
+        let mut merged = self.dropped_by_merges(&timeline, &plan.places, 0).await?;
+        merged.append(&mut plan.dropped);
         if !merged.is_empty() {
             ends.extend(merged);
             plan = self.follow(&timeline, &ends, takes_removed).await?;

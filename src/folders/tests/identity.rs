@@ -230,3 +230,21 @@ async fn rollback_takes_a_file_out_of_the_trash_with_its_history() {
 
     assert_eq!(side.kept_files(), [3, 4].map(|n| file(n).cid).into());
 }
+
+#[tokio::test]
+async fn deletion_follows_a_file_that_one_rollback_has_dropped_and_another_brought_back() {
+    let side = Side::new();
+    for change in [put(1, "a"), put(2, "b"), put(3, "b")] {
+        side.change(vec![change]).await.unwrap();
+        side.activate();
+    }
+    side.roll_back(1).await;
+    side.roll_back(2).await;
+
+    let removal = side.change(vec![remove("b")]).await.unwrap();
+    side.purge(Target::removal(&removal.events[0].key), false)
+        .await
+        .unwrap();
+
+    assert_eq!(side.kept_files(), [file(1).cid].into());
+}

@@ -121,3 +121,17 @@ async fn interrupted_deletion_can_be_repeated() {
         }
     }
 }
+
+#[tokio::test]
+async fn old_path_of_a_restored_file_does_not_reach_it() {
+    let side = Side::new();
+    side.change(vec![put(1, "a")]).await.unwrap();
+    let removal = side.change(vec![remove("a")]).await.unwrap();
+    let key = removal.events[0].key.clone();
+    side.step(Step::Restore { key }).await.unwrap();
+    side.change(vec![rename("a", "b")]).await.unwrap();
+
+    let refusal = side.job().ended_at(&path("a")).await.unwrap_err();
+
+    assert!(refusal.to_string().contains("has been moved"), "{refusal}");
+}

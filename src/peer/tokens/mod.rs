@@ -27,12 +27,12 @@ use cluster_api::{Code, Error, Result};
 use cluster_types::go::quote::quote;
 use cluster_types::go::time::Time;
 use cluster_types::{
-    CreatedToken, ListedToken, Party, PeerId, Revocation, Token, TokenRequest, token_id_of,
+    CreatedToken, ListedToken, Party, Revocation, Token, TokenRequest, token_id_of,
 };
-use net::{Network, Stream};
+use net::{InboundStreams, PeerEvent, SharedNetwork};
 use state::consensus::Consensus;
 use store::Kv;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
 use wire::tokens::Record;
@@ -62,7 +62,9 @@ pub struct TokensArgs<'a> {
     pub kv: Arc<dyn Kv>,
     /// The configuration directory, in which revocations outlive the database.
     pub directory: &'a Path,
-    pub network: Network,
+    pub network: SharedNetwork,
+    /// Tells when peers connect, so that an exchange need not wait for its turn.
+    pub peer_events: broadcast::Receiver<PeerEvent>,
     pub consensus: Arc<dyn Consensus>,
     pub membership: Arc<members::Membership>,
     /// A name that all peers of the cluster share. Tokens are not exchanged with peers that send a
@@ -72,7 +74,7 @@ pub struct TokensArgs<'a> {
     /// offline.
     pub knows_peers: bool,
     /// The streams that other peers open for the token protocol.
-    pub streams: mpsc::Receiver<(PeerId, Stream)>,
+    pub streams: InboundStreams,
     pub tasks: &'a Tasks,
 }
 
@@ -92,6 +94,7 @@ impl Tokens {
             kv,
             directory,
             network,
+            peer_events,
             consensus,
             membership,
             cluster,
@@ -113,7 +116,7 @@ impl Tokens {
             schedule: Default::default(),
         };
         let syncer = Arc::new(syncer);
-        syncer.start(streams, tasks);
+        syncer.start(streams, &peer_events, tasks);
 
         Ok(Self {
             registry,

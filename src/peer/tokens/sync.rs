@@ -12,17 +12,16 @@ use anyhow::{Context as _, ensure};
 use base::task::Tasks;
 use cluster_types::PeerId;
 use cluster_types::backoff::Policy;
-use futures::io::BufReader;
-use futures::{
-    AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _, stream,
-};
-use net::{Admission, Network, PeerEvent, Quota, Stream};
+use futures::{StreamExt as _, stream};
+use net::rpc::RpcStream;
+use net::{Admission, InboundStreams, PeerEvent, Quota, SharedNetwork};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use state::consensus::Consensus;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::sync::broadcast::error::TryRecvError;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 use wire::tokens::{Hello, Offer, PROTOCOL, Record};
@@ -63,7 +62,7 @@ const MAX_RECORDS_BYTES: u64 = 512 * MAX_MERGED as u64;
 /// Exchanges the token set with other peers.
 pub(super) struct Syncer {
     pub(super) registry: Registry,
-    pub(super) network: Network,
+    pub(super) network: SharedNetwork,
     pub(super) consensus: Arc<dyn Consensus>,
     pub(super) membership: Arc<members::Membership>,
     /// The cluster's name, which keeps different clusters with the same secret from exchanging
@@ -84,11 +83,14 @@ pub(super) struct NextExchange {
     n_failures: u32,
 }
 
+type Stream = Box<dyn RpcStream>;
+
 impl Syncer {
     /// Spawns the tasks that respond to incoming exchanges and start outgoing ones.
     pub(super) fn start(
         self: &Arc<Self>,
-        mut streams: mpsc::Receiver<(PeerId, Stream)>,
+        streams: InboundStreams,
+        events: &broadcast::Receiver<PeerEvent>,
         tasks: &Tasks,
     ) {
         let syncer = Arc::clone(self);
@@ -96,7 +98,7 @@ impl Syncer {
             let admission = Admission::new(TRUSTED_QUOTA, UNTRUSTED_QUOTA);
             // No concurrency limit is needed here, because the network layer limits the number of
             // incoming streams that can wait.
-            stream::poll_fn(|cx| streams.poll_recv(cx))
+            streams
                 .for_each_concurrent(None, |(peer, stream)| {
                     syncer.serve(&admission, peer, stream)
                 })
@@ -106,7 +108,10 @@ impl Syncer {
         // Exchanges with untrusted peers run in a separate task, so that they cannot delay the
         // spread of a revocation among trusted peers.
         for is_trusted in [true, false] {
-            tasks.spawn_until_stopped("token exchanges", Arc::clone(self).run(is_trusted));
+            tasks.spawn_until_stopped(
+                "token exchanges",
+                Arc::clone(self).run(is_trusted, events.resubscribe()),
+            );
         }
     }
 
@@ -124,8 +129,7 @@ impl Syncer {
         }
     }
 
-    async fn run(self: Arc<Self>, is_trusted: bool) {
-        let mut events = self.network.peer_events();
+    async fn run(self: Arc<Self>, is_trusted: bool, mut events: broadcast::Receiver<PeerEvent>) {
         let mut exchanges = stream::FuturesUnordered::new();
         let mut changes = self.registry.subscribe();
         let mut due_at = Instant::now();
@@ -300,7 +304,7 @@ impl Syncer {
     /// Runs the initiator's side of an exchange. Returns the digest of the token set that the other
     /// peer has received.
     async fn initiate(&self, peer: PeerId) -> anyhow::Result<String> {
-        let mut stream = BufReader::new(self.network.open(peer, &[PROTOCOL]).await?.0);
+        let mut stream = BufReader::new(self.network.open_stream(peer, PROTOCOL).await?);
         let digest = self.registry.snapshot().digest.clone();
         let hello = Hello {
             cluster: self.cluster.clone(),
@@ -348,7 +352,7 @@ impl Syncer {
         } else if is_trusted {
             self.merge(peer, Vec::new()).await?;
         }
-        Ok(stream.close().await?)
+        Ok(stream.shutdown().await?)
     }
 
     /// Returns whether a peer's token records are accepted. Raft trusts every holder of the cluster

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_api::{Error, Result};
-use cluster_types::{Cid, Pin, PinType};
+use cluster_types::{Cid, Claim, PartyKind, Pin, PinType};
 use kubo::LocalContent;
 use state::consensus::Consensus;
 use tracker::Tracker;
@@ -84,10 +84,14 @@ impl Protector {
         // The daemon may itself have pinned what a client has stored through the proxy.
         let has_pinned = guard.was_direct.is_some() || request.source == Source::LocalBlock;
 
-        // The operator's restore can bring back the claim of a token.
+        // The operator's restore can bring back the claim of a token. The holds of links and folders
+        // are written as restores too.
         let is_restore = matches!(request.change, Change::Restore(_));
-        let is_for_token = request.party.is_restricted()
-            || is_restore && pin.claims().iter().any(|claim| claim.party.is_restricted());
+        let is_limited = |claim: &Claim| {
+            claim.party.is_restricted() || claim.party.kind() == PartyKind::Successor
+        };
+        let is_for_token =
+            request.party.is_restricted() || is_restore && pin.claims().iter().any(is_limited);
         if has_pinned && is_for_token {
             let was_direct = guard.was_direct == Some(true) && !self.ipfs.is_cluster();
             let recorded = self.tracker.record_daemon_pin(pin.cid, was_direct).await;

@@ -13,10 +13,11 @@ use net::monitor::{ALERTS_CAPACITY, HubArgs, Monitor, MonitorArgs, PING};
 use net::{SharedNetwork, rpc};
 use peer::informer::{Informer, QueueSize};
 use peer::memory::Memory;
+use peer::tokens::{Tokens, TokensArgs};
 use peer::{DaemonSeen, PeerArgs};
-use requests::Cluster;
+use requests::{Cluster, Parts};
 use state::consensus::Consensus;
-use tokio::sync::mpsc;
+use tokio::sync::{broadcast, mpsc};
 use tracker::{Tracker, TrackerArgs};
 
 use super::Disk;
@@ -41,6 +42,7 @@ pub(super) struct Machine {
     /// The machine whose daemon the peer uses. That is usually its own.
     pub(super) daemon: usize,
     pub(super) is_go: bool,
+    pub(super) has_tokens: bool,
     pub(super) roster: Option<Roster>,
 }
 
@@ -160,7 +162,7 @@ impl Process {
             tasks: tasks.clone(),
             consensus: consensus.clone(),
             events,
-            network,
+            network: Arc::clone(&network),
             ipfs,
             tracker,
             monitor,
@@ -169,6 +171,9 @@ impl Process {
             calls,
         };
         let cluster = Cluster::start(args);
+        if machine.has_tokens {
+            attach_tokens(&cluster, machine, network, consensus.clone(), &tasks);
+        }
         if config.writes.waits_for_second_machine() {
             cluster.wait_for_second_machine();
         }
@@ -182,4 +187,32 @@ impl Process {
             tasks,
         }
     }
+}
+
+fn attach_tokens(
+    cluster: &Cluster,
+    machine: &Machine,
+    network: SharedNetwork,
+    consensus: Arc<dyn Consensus>,
+    tasks: &Tasks,
+) {
+    let tokens = Tokens::start(TokensArgs {
+        kv: Arc::new(machine.disk.clone()),
+        // Only a revocation would write there.
+        directory: "/nonexistent".as_ref(),
+        streams: network.accept_streams(wire::tokens::PROTOCOL, 16).unwrap(),
+        network,
+        peer_events: broadcast::channel(1).1,
+        consensus,
+        membership: Arc::clone(cluster.membership()),
+        cluster: "simulation".to_owned(),
+        knows_peers: machine.peerstore.len() > 1,
+        tasks,
+    });
+
+    let parts = Parts {
+        tokens: Some(tokens.unwrap()),
+        ..Parts::default()
+    };
+    parts.attach_to(cluster);
 }

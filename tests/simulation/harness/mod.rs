@@ -114,6 +114,7 @@ impl Sim {
                 lower: None,
                 daemon: n,
                 is_go: false,
+                has_tokens: false,
                 roster: None,
             }
         };
@@ -209,6 +210,13 @@ impl Sim {
     pub(crate) fn use_real_blocks(&mut self) -> RealBlocks {
         let blocks = RealBlocks::new(self.ids.len());
         self.real_blocks.insert(blocks).clone()
+    }
+
+    /// Gives the peers that start from now on scoped tokens, and so shares.
+    pub(crate) fn offer_tokens(&mut self) {
+        for machine in &mut self.machines {
+            machine.has_tokens = true;
+        }
     }
 
     fn daemon_api(&self, at: usize) -> Arc<dyn kubo::InProcessDaemon> {

@@ -101,6 +101,7 @@ fn move_to(from: &str, to: &str, replace: bool) -> TreeChange {
 async fn start_cluster(n_peers: usize, has_listed_members: bool) -> (Sim, RealBlocks) {
     let mut sim = Sim::new(n_peers);
     let blocks = sim.use_real_blocks();
+    sim.offer_tokens();
     if has_listed_members {
         sim.list_members();
     }
@@ -282,6 +283,8 @@ impl User {
             Operation::Rollback { folder, version } => {
                 let version = version.to_string();
                 files.names()?.rollback(&folder, Some(&version)).await?;
+                // The version becomes current once its replicas are confirmed.
+                sleep(secs(5)).await;
             }
             Operation::DropOlder(folder) => {
                 check_deletion(&files.tree()?.drop_older_versions(&folder).await?)?;

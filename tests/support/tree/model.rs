@@ -498,21 +498,25 @@ impl Model {
         self.trash.retain(|item| item.folder != folder);
 
         let mut last_folders = BTreeMap::new();
-        for state in &self.states {
-            last_folders.extend(state.tree.values().map(|node| (node.id, state.folder)));
+        let mut last_here = BTreeMap::new();
+        for (at, state) in self.states.iter().enumerate() {
+            let ids = state.tree.values().map(|node| node.id);
+            last_folders.extend(ids.clone().map(|id| (id, state.folder)));
+            last_here.extend(ids.filter(|_| state.folder == folder).map(|id| (id, at)));
         }
-        let ends = |id: usize| last_folders.get(&id) == Some(&folder);
+        last_folders.retain(|_, last| *last == folder);
+        self.purge(&last_folders.into_keys().collect());
 
-        // The folders from which its files have come may keep them in their history.
-        for state in &mut self.states {
+        // The way of a file that has passed through the folder is forgotten, with all before it.
+        for (at, state) in self.states.iter_mut().enumerate() {
             if state.folder == folder {
                 state.reading = Reading::Fails;
-            } else if state.tree.values().any(|node| ends(node.id)) {
-                state.reading = Reading::Open;
             }
-        }
-        for link in &mut self.links {
-            link.has_ended |= ends(link.file);
+            for node in state.tree.values_mut() {
+                if last_here.get(&node.id).is_some_and(|last| at <= *last) {
+                    node.id += (folder + 1) << 16;
+                }
+            }
         }
     }
 
