@@ -30,6 +30,7 @@ mod packs;
 mod patch;
 mod path;
 mod purge;
+mod rollbacks;
 mod step;
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::journal::{Entry, Event, EventKind, Kind};
 use crate::marks::Marks;
 use crate::path::Names;
+use crate::rollbacks::Revivals;
 use crate::timeline::Timeline;
 
 /// Files at the end of their time in a folder.
@@ -37,9 +38,6 @@ pub struct Origin {
     pub folder: String,
     pub target: Target,
 }
-
-/// For each rollback's stamp, the removals that it has undone.
-pub(crate) type Revivals = HashMap<u64, Vec<Event>>;
 
 /// A walk through the versions that have had some files, the latest first.
 pub(crate) struct Trace<'a> {
@@ -134,17 +132,19 @@ impl<'a> Trace<'a> {
 
     /// Returns where the marked files were before an entry.
     async fn undo(&mut self, entry: &Entry, mut marks: Marks) -> Result<Marks> {
-        if let Kind::Rollback(target) = entry.kind {
-            if target < entry.to.stamp && !marks.is_empty() {
-                self.pending.entry(target).or_default().add(marks.clone());
+        let known = match entry.kind {
+            Kind::Rollback(target) if !marks.is_empty() => {
+                self.undo_rollback(entry.to.stamp, target, &marks)
             }
-            for removal in self.revivals.get(&entry.to.stamp).into_iter().flatten() {
-                self.hand_over(&removal.key, marks.part(&removal.path));
-                marks.clear(&removal.path);
+            _ => None,
+        };
+        match known {
+            Some(earlier) => marks = earlier,
+            None => {
+                for event in entry.events.iter().rev() {
+                    self.undo_event(event, &mut marks);
+                }
             }
-        }
-        for event in entry.events.iter().rev() {
-            self.undo_event(event, &mut marks);
         }
 
         for line in entry.lines() {
@@ -163,6 +163,20 @@ impl<'a> Trace<'a> {
             }
         }
         Ok(marks)
+    }
+
+    /// Follows the files into the version that a rollback has returned to, and into the trash. Returns
+    /// where they were just before, if recorded events tell that.
+    fn undo_rollback(&mut self, stamp: u64, target: u64, marks: &Marks) -> Option<Marks> {
+        if target < stamp {
+            self.pending.entry(target).or_default().add(marks.clone());
+        }
+
+        let revival = self.revivals.get(&stamp)?;
+        for (key, path) in &revival.removals {
+            self.hand_over(key, marks.part(path));
+        }
+        revival.before(marks)
     }
 
     async fn has_changed_kind(&self, entry: &Entry, path: &Names, before: Item) -> Result<bool> {

@@ -1,6 +1,6 @@
 //! Lists what was removed from a folder and can be brought back.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use cluster_types::Cid;
 
@@ -8,10 +8,11 @@ use crate::Job;
 use crate::diff::inferred_key;
 use crate::error::Result;
 use crate::folder::Folder;
-use crate::journal::{Content, Entry, Event, EventKind, HISTORY, Kind};
+use crate::journal::{Content, Event, EventKind, HISTORY, Kind};
 use crate::path::Names;
+use crate::rollbacks::Revivals;
 use crate::timeline::Timeline;
-use crate::trace::{End, Revivals, Target};
+use crate::trace::{End, Target};
 
 /// A file or a directory in the trash.
 #[derive(Debug, Clone)]
@@ -40,76 +41,14 @@ impl Removal {
 
 /// Returns the keys of the removals that a restore or a rollback has undone.
 pub(crate) fn undone_removals(timeline: &Timeline, revivals: &Revivals) -> HashSet<String> {
-    let revived = revivals.values().flatten();
-    let mut keys: HashSet<String> = revived.map(|event| event.key.clone()).collect();
+    let revived = revivals.values().flat_map(|revival| &revival.removals);
+    let mut keys: HashSet<String> = revived.map(|(key, _)| key.clone()).collect();
     for event in timeline.entries().flat_map(|entry| &entry.events) {
         if let EventKind::Arrived { source, .. } = &event.kind {
             keys.insert(source.clone());
         }
     }
     keys
-}
-
-/// For the paths that events have concerned, the path that their content had at first, if any.
-#[derive(Default)]
-struct Sources(BTreeMap<Names, Option<Names>>);
-
-impl Sources {
-    fn of(&self, path: &[Vec<u8>]) -> Option<Names> {
-        let mut above = (0..=path.len()).rev();
-        match above.find_map(|n| Some((n, self.0.get(&path[..n])?))) {
-            Some((n, source)) => Some([source.as_deref()?, &path[n..]].concat()),
-            None => Some(path.to_vec()),
-        }
-    }
-
-    /// Empties a path, and returns what was known below it.
-    fn take(&mut self, path: &Names) -> Vec<(Names, Option<Names>)> {
-        let below = self.0.range(path.clone()..).map(|(own, _)| own.clone());
-        let below: Vec<Names> = below.take_while(|own| own.starts_with(path)).collect();
-        let below = below.iter().filter_map(|own| self.0.remove_entry(own));
-        let taken = below.collect();
-        self.0.insert(path.clone(), None);
-        taken
-    }
-}
-
-/// Returns the removals among some entries that no restore has undone, each with the path that its
-/// subject may have had before the first entry.
-fn removed_since<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<(&'a Event, Names)> {
-    let mut sources = Sources::default();
-    let mut removed: BTreeMap<&str, (&Event, Names)> = BTreeMap::new();
-    for entry in entries {
-        // A whole version says nothing about its files but their paths.
-        if matches!(entry.kind, Kind::Rollback(_) | Kind::Publication) {
-            sources = Sources::default();
-            continue;
-        }
-
-        for event in &entry.events {
-            let source = sources.of(&event.path);
-            let below = sources.take(&event.path);
-            match &event.kind {
-                EventKind::Moved { to } => {
-                    sources.take(to);
-                    sources.0.insert(to.clone(), source);
-                    let moved = below
-                        .into_iter()
-                        .map(|(own, it)| ([to, &own[event.path.len()..]].concat(), it));
-                    sources.0.extend(moved);
-                }
-                EventKind::Removed { .. } => {
-                    removed.extend(source.map(|it| (&*event.key, (event, it))))
-                }
-                EventKind::Arrived { source, .. } => {
-                    let restored = removed.remove(&**source).map(|(_, path)| path);
-                    sources.0.insert(event.path.clone(), restored);
-                }
-                EventKind::Left => {}
-            }
-        }
-    }
-    removed.into_values().collect()
 }
 
 impl Job<'_> {
@@ -195,34 +134,6 @@ impl Job<'_> {
         removals.sort_by_key(|removal| removal.stamp);
         removals.reverse();
         Ok(removals)
-    }
-
-    /// Finds the removals that rollbacks have undone, each with the path to which it has returned.
-    pub(crate) async fn revivals(&self, timeline: &Timeline) -> Result<Revivals> {
-        let mut revivals = Revivals::new();
-        let mut revived: HashSet<&str> = HashSet::new();
-        for rollback in timeline.entries() {
-            let Kind::Rollback(target) = rollback.kind else {
-                continue;
-            };
-
-            let stamp = rollback.to.stamp;
-            let between = timeline.nodes.range(target.min(stamp)..stamp);
-            let entries = between.flat_map(|(_, node)| &node.incoming);
-            let entries = entries.filter(|entry| entry.to.stamp > target);
-            for (removal, path) in removed_since(entries.map(|entry| &**entry)) {
-                if self.state(timeline, stamp, &path).await?.is_some()
-                    && revived.insert(&removal.key)
-                {
-                    let event = Event {
-                        path,
-                        ..removal.clone()
-                    };
-                    revivals.entry(stamp).or_default().push(event);
-                }
-            }
-        }
-        Ok(revivals)
     }
 
     /// Returns the paths that a part of a pack has, and the next exact version has nowhere.
