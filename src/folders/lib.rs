@@ -39,6 +39,7 @@ mod timeline;
 mod trace;
 mod trash;
 mod write;
+mod writers;
 
 use ipld::edit::{Editor, SizeCache};
 
@@ -55,12 +56,14 @@ pub use self::step::{Departure, Step, check as check_steps};
 pub use self::trace::{Origin, Target};
 pub use self::trash::Removal;
 pub use self::write::{Applied, Request};
+use self::writers::LastChanges;
 
 /// What the jobs of a peer remember. Its clones share their memory.
 #[derive(Clone, Default)]
 pub struct Cache {
     sizes: SizeCache,
     journal: journal::Cache,
+    last_changes: LastChanges,
 }
 
 /// One piece of work on a folder. It keeps the blocks that it reads and makes in memory.
@@ -71,6 +74,7 @@ pub struct Job<'a> {
     editor: Editor,
     directories: Directories,
     cache: journal::Cache,
+    last_changes: LastChanges,
 }
 
 impl<'a> Job<'a> {
@@ -81,6 +85,7 @@ impl<'a> Job<'a> {
             editor: Editor::new(host.blocks(), cache.sizes),
             directories: Directories::default(),
             cache: cache.journal,
+            last_changes: cache.last_changes,
         }
     }
 

@@ -315,8 +315,7 @@ impl Job<'_> {
         lineage.number = folder.next_number();
         lineage.stamp = self.host.stamp_after(folder.last_stamp());
         if !new.is_merge {
-            let writer = self.writer_after(folder, &lineage.seen);
-            lineage.seen.advance(&writer, lineage.stamp);
+            self.advance(folder, &mut lineage.seen, lineage.stamp);
         }
 
         if new.parent.is_none() {
@@ -391,16 +390,6 @@ impl Job<'_> {
         };
         self.store_entries([Arc::new(entry)], to.stamp / DAY, placement)
             .await
-    }
-
-    /// Returns the name under which this peer adds a change to `seen`. A change claims to contain all
-    /// earlier ones of its writer, so another name is needed if one of those is out of reach.
-    fn writer_after(&self, folder: &Folder, seen: &VersionVector) -> String {
-        let mut writer = self.host.writer();
-        while (folder.versions.iter()).any(|it| it.seen.get(&writer) > seen.get(&writer)) {
-            writer.push('x');
-        }
-        writer
     }
 }
 

@@ -177,3 +177,18 @@ fn change_from_the_last_release_is_a_step() {
     let step: Step = serde_json::from_str(r#"{"op":"move","from":"a","to":"b"}"#).unwrap();
     assert_eq!(step, Step::Change(rename("a", "b")));
 }
+
+#[tokio::test]
+async fn version_that_is_missing_for_a_moment_is_merged() {
+    let side = Side::new();
+    side.change(vec![put(1, "a")]).await.unwrap();
+    let hidden = side.change(vec![put(2, "b")]).await.unwrap().version.cid;
+
+    side.change_without(hidden, vec![put(3, "c")]).await;
+    side.settle().await;
+
+    assert_eq!(
+        Vec::from_iter(side.files().await.into_keys()),
+        ["a", "b", "c"]
+    );
+}

@@ -224,6 +224,14 @@ impl Side {
         self.job().release(version).await.unwrap();
     }
 
+    /// Makes changes while the claims on a CID are missing, as after a concurrent write of its pin.
+    pub(super) async fn change_without(&self, cid: Cid, changes: Vec<FolderChange>) {
+        let is_hidden = |key: &(Cid, Party), _: &mut _| key.0 == cid;
+        let hidden: Claims = self.claims.lock().extract_if(.., is_hidden).collect();
+        self.change(changes).await.unwrap();
+        self.claims.lock().extend(hidden);
+    }
+
     /// Leaves only the records that release 0.4.0 writes.
     pub(super) fn forget_journal(&self) {
         let mut claims = self.claims.lock();

@@ -17,29 +17,23 @@ const N_PEERS: usize = 3;
 /// The coordinator depends on the name. With so many, an old peer nearly always coordinates some.
 const FOLDERS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Repeats a request that fails. Just after a coordinator has stopped, the peers of the last release
-/// can miss a file that they have stored a moment ago.
-async fn expect_success(peer: &Peer, request: impl Fn() -> reqwest::RequestBuilder) {
-    let mut text = String::new();
-    let succeeds = async || {
-        let response = request().send().await.unwrap();
-        let status = response.status();
-        text = response.text().await.unwrap();
-        status == 200
-    };
-    let waited = eventually("the change succeeds", succeeds).await;
-    waited.unwrap_or_else(|cause| panic!("{cause}: {text}\n{}", peer.log()));
+async fn expect_success(peer: &Peer, request: reqwest::RequestBuilder) {
+    let response = request.send().await.unwrap();
+    let status = response.status();
+    let text = response.text().await.unwrap();
+    assert_eq!(status, 200, "{text}\n{}", peer.log());
 }
 
-/// Stores two files that have their names as their content. Then it moves one, and removes the
-/// other.
+/// Stores two files that have their paths as their content, moves one, and removes the other. The
+/// last release can lose a file if two folders get equal content at once.
 async fn work(peer: &Peer, folder: &str, name: &str) {
     let client = peer.client("rest");
     let url = format!("http://peer/names/{folder}/changes");
 
     for path in [name.to_owned(), format!("{name}-removed")] {
-        let put = || with_file(client.post(format!("{url}?to={path}")), path.as_bytes());
-        expect_success(peer, put).await;
+        let put = client.post(format!("{url}?to={path}"));
+        let content = format!("{folder}/{path}");
+        expect_success(peer, with_file(put, content.as_bytes())).await;
     }
 
     let changes: [Value; 2] = [
@@ -47,7 +41,7 @@ async fn work(peer: &Peer, folder: &str, name: &str) {
         json!([{ "op": "remove", "path": format!("{name}-removed") }]),
     ];
     for change in changes {
-        expect_success(peer, || client.post(&url).body(change.to_string())).await;
+        expect_success(peer, client.post(&url).body(change.to_string())).await;
     }
 }
 
@@ -110,7 +104,10 @@ async fn upgrade_under_changes(mut members: Members) {
     for folder in FOLDERS {
         for name in &names {
             let moved = format!("/folders/{folder}/{name}-moved");
-            assert_eq!(peer.rest("GET", &moved).await.text(), *name);
+            assert_eq!(
+                peer.rest("GET", &moved).await.text(),
+                format!("{folder}/{name}")
+            );
 
             let history = format!("/tree/versions?path={folder}/{name}-removed");
             let history = peer.rest("GET", &history).await.text();
