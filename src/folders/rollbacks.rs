@@ -80,7 +80,7 @@ fn replay<'a>(entries: impl Iterator<Item = &'a Entry>) -> (Sources, Vec<(&'a Ev
                     sources.0.extend(moved);
                 }
                 EventKind::Removed { .. } => {
-                    removed.extend(source.map(|it| (&*event.key, (event, it))))
+                    removed.extend(source.map(|it| (&*event.key, (event, it))));
                 }
                 EventKind::Arrived { source, .. } => {
                     let restored = removed.remove(&**source).map(|(_, path)| path);
