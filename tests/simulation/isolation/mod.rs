@@ -177,7 +177,10 @@ impl World for Simulated {
             }
             Kind::Name => {
                 let names = self.sim.peer(via).view();
-                names.remove(published_name(actor), None).await.map(drop)
+                names.remove(published_name(actor), None).await?;
+
+                // The trash holds a removed name until it is emptied.
+                names.end_removed_folders(false).await
             }
             _ => {
                 self.api(via, actor)
